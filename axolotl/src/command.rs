@@ -269,11 +269,13 @@ It asks before it takes over or drops a block, and overwrites no data.")]
 }
 
 impl Command {
-    /// Returns the chain that the command is about, if that chain keeps settings.
+    /// Returns the site (one deployment of a chain) whose saved settings apply to the command, if
+    /// there is one.
     pub(crate) fn site(&self) -> Option<SiteArgs> {
         match self {
             Self::Up(args) => Some(args.site.clone()),
-            // A stop must work whatever has become of the settings file, unless that names the containers.
+            // `down` must work even if the settings file is broken, so it reads the saved settings
+            // only for Docker, where they name the containers.
             Self::Down(args) => Some(args.site.clone()).filter(SiteArgs::is_docker),
             Self::Config(command) => command.site().cloned(),
             Self::Backup(args) => args.site(),
@@ -284,6 +286,7 @@ impl Command {
 
     pub(crate) fn run(self, settings: Settings) -> anyhow::Result<ExitCode> {
         use axolotl_tools as tools;
+
         let sources = &settings.sources;
         match self {
             Self::Up(args) if args.restarts() => block_on(tools::restore::from_snapshot::run(
@@ -353,7 +356,8 @@ pub(crate) fn role_of(command: &str) -> Role {
     }
 }
 
-/// Runs a command that queries a system: it waits for one answer at a time.
+/// Runs an async command to its end. One worker thread is enough, because a command waits for one
+/// answer at a time.
 fn block_on(command: impl Future<Output = anyhow::Result<ExitCode>>) -> anyhow::Result<ExitCode> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
@@ -362,7 +366,7 @@ fn block_on(command: impl Future<Output = anyhow::Result<ExitCode>>) -> anyhow::
     runtime.block_on(command)
 }
 
-/// Returns the whole command line.
+/// Returns the clap declaration of the whole command line, including the services.
 pub(crate) fn command() -> clap::Command {
     let command = Command::augment_subcommands(clap::Command::new("axolotl"))
         .subcommands(
@@ -372,17 +376,19 @@ pub(crate) fn command() -> clap::Command {
         .mut_subcommand("registry", |registry| {
             registry.subcommand(ServiceKind::Registry.command().display_order(0))
         });
-    help::overview(as_program(command))
+    help::with_grouped_commands(as_top_level(command))
 }
 
-/// Returns the command line of the link `axolotl-registry`.
+/// Returns the clap declaration that applies when the program runs under the name of the link
+/// `axolotl-registry`.
 pub(crate) fn registry_alone(name: &'static str) -> clap::Command {
-    as_program(RegistryCommand::augment_subcommands(
+    as_top_level(RegistryCommand::augment_subcommands(
         clap::Command::new(name).subcommand(ServiceKind::Registry.command()),
     ))
 }
 
-/// Returns what `--version` prints after the program's name. `-V`, peers and the registry get the bare version.
+/// Returns what `--version` prints after the program's name. `-V`, peers and the registry get the
+/// version without the commit.
 fn long_version(commit: Option<&str>) -> String {
     let version = env!("CARGO_PKG_VERSION");
     match commit {
@@ -391,11 +397,14 @@ fn long_version(commit: Option<&str>) -> String {
     }
 }
 
-fn as_program(command: clap::Command) -> clap::Command {
-    // Set by `scripts/release.sh`. A build script that asked git would relink the program after every commit.
+/// Adds what a top-level command needs: the version, a required subcommand and `--config`.
+fn as_top_level(command: clap::Command) -> clap::Command {
+    // `scripts/release.sh` sets `SOURCE_COMMIT`. A build script that asked git for the commit would
+    // relink the program after every commit.
     static LONG_VERSION: LazyLock<String> =
         LazyLock::new(|| long_version(option_env!("SOURCE_COMMIT")));
-    help::hide_values(
+
+    help::hide_env_values(
         command
             .version(env!("CARGO_PKG_VERSION"))
             .long_version(LONG_VERSION.as_str())

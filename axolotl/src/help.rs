@@ -2,6 +2,7 @@
 
 use clap::Command;
 
+// A command joins a group by using one of these numbers as its `display_order`.
 pub(crate) const RUN: usize = 100;
 pub(crate) const OPERATE: usize = 101;
 pub(crate) const RECOVER: usize = 102;
@@ -12,7 +13,7 @@ pub(crate) const GOVERN: usize = 106;
 pub(crate) const SERVICES: usize = 107;
 pub(crate) const SHELL: usize = 108;
 
-/// Each group, as a command's `display_order`, with its title.
+/// The `display_order` and the title of each group of commands.
 const GROUPS: [(usize, &str); 9] = [
     (RUN, "Run locally"),
     (OPERATE, "Operate"),
@@ -35,32 +36,30 @@ Options:
   -h, --help  -V, --version
 Exit codes: 0 success, 1 the command failed or found a problem, 2 usage error.";
 
-/// Replaces the list of commands by their groups.
-pub(crate) fn overview(command: Command) -> Command {
-    let groups = GROUPS.map(|(group, title)| {
-        let members = command
+/// Replaces clap's list of commands in the help with one line for each group.
+pub(crate) fn with_grouped_commands(command: Command) -> Command {
+    let group_lines = GROUPS.map(|(group, title)| {
+        let names: Vec<&str> = command
             .get_subcommands()
-            .filter(|inner| inner.get_display_order() == group);
-        format!(
-            "  {title:18}{}\n",
-            members
-                .map(Command::get_name)
-                .collect::<Vec<_>>()
-                .join(", ")
-        )
+            .filter(|subcommand| subcommand.get_display_order() == group)
+            .map(Command::get_name)
+            .collect();
+        format!("  {title:18}{}\n", names.join(", "))
     });
+
     command
         .about("A permissioned Ethereum-compatible chain that regrows its nodes")
         .long_about(None)
         .help_template(format!(
             "{{about}}\n{{usage-heading}} {{usage}}\n\nCommands:\n{}\n{FIRST_STEPS}",
-            groups.concat()
+            group_lines.concat()
         ))
 }
 
-/// Has the help name variables, and never show their values.
-pub(crate) fn hide_values(command: Command) -> Command {
+/// Makes the help of every command show only the names of environment variables, never their
+/// values.
+pub(crate) fn hide_env_values(command: Command) -> Command {
     command
         .mut_args(|argument| argument.hide_env_values(true))
-        .mut_subcommands(hide_values)
+        .mut_subcommands(hide_env_values)
 }

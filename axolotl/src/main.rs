@@ -1,7 +1,7 @@
 //! The one program of Axolotl: a node, the registry, and the user's tools.
 //!
-//! Under the name `axolotl-registry`, as a link, the program is the registry alone: images, scripts and
-//! service files start it that way.
+//! When it is started through a link named `axolotl-registry`, the program offers only the
+//! registry's commands. Images, scripts and service files start it that way.
 
 mod command;
 mod completions;
@@ -24,13 +24,13 @@ use clap::FromArgMatches;
 
 use crate::{command::Command, services::ServiceKind};
 
-/// Name of the link under which the program is the registry alone.
+/// Name of the link under which the program offers only the registry's commands.
 const REGISTRY_LINK: &str = "axolotl-registry";
 /// Exit code for a wrong command line.
 const EXIT_USAGE: u8 = 2;
 
 fn main() -> ExitCode {
-    end(run())
+    report_outcome(run())
 }
 
 fn run() -> anyhow::Result<ExitCode> {
@@ -40,82 +40,97 @@ fn run() -> anyhow::Result<ExitCode> {
     if let Some(path) = std::env::var_os("SSL_CERT_FILE") {
         http_client::set_system_bundle(path.into());
     }
+
     let arguments: Vec<OsString> = std::env::args_os().collect();
-    let is_registry = arguments
+    let is_registry_link = arguments
         .first()
         .is_some_and(|name| Path::new(name).ends_with(REGISTRY_LINK));
-    let declared = || {
-        if is_registry {
+    let build_cli = || {
+        if is_registry_link {
             command::registry_alone(REGISTRY_LINK)
         } else {
             command::command()
         }
     };
-    // The declared command line has the better help and usage messages.
-    let exit = |error: clap::Error| -> Line {
-        declared()
+    // Prefer the error from the full clap declaration, whose help and usage messages are better.
+    let exit_with_usage = |error: clap::Error| -> Line {
+        build_cli()
             .try_get_matches_from(&arguments)
             .err()
             .unwrap_or(error)
             .exit()
     };
-    if let Some((service, flags)) = ServiceKind::named_by(&arguments, is_registry) {
+
+    // Start a service without building the full declaration, which would stay in its memory.
+    if let Some((service, flags)) = ServiceKind::named_by(&arguments, is_registry_link) {
         let line = Line::of_service(&service.command().arg(settings::config_flag()), flags)
-            .unwrap_or_else(exit);
+            .unwrap_or_else(exit_with_usage);
         return service.run(line);
     }
-    let declared = declared();
-    let line = Line::of_client(&declared, &arguments).unwrap_or_else(exit);
+
+    let cli = build_cli();
+    let line = Line::of_client(&cli, &arguments).unwrap_or_else(exit_with_usage);
     let role = match line.commands.first() {
-        Some(name) if !is_registry => command::role_of(name),
+        Some(name) if !is_registry_link => command::role_of(name),
         _ => Role::Registry,
     };
-    let parse = |sources: &Sources| {
+    let parse_command = |sources: &Sources| {
         let mut faults = Faults::default();
         let matches = line
-            .resolve(declared.clone(), sources, role, &mut faults)
+            .resolve(cli.clone(), sources, role, &mut faults)
             .get_matches_from(&arguments);
         report(&[], faults.lines)?;
-        let command = if is_registry {
+
+        let command = if is_registry_link {
             FromArgMatches::from_arg_matches(&matches).map(Command::Registry)
         } else {
             Command::from_arg_matches(&matches)
         };
         anyhow::Ok(command.unwrap_or_else(|error| error.exit()))
     };
+
     let mut settings = settings::load(&line)?;
-    let mut command = parse(&settings.sources)?;
-    // The command line names the chain, whose own files may set flags too.
+    let mut command = parse_command(&settings.sources)?;
+
+    // The command may name a chain whose saved settings set flags too. Load those, and parse again.
     if let Some(site) = command.site() {
         site.recall(&mut settings.sources)
             .map_err(|error| Usage(format!("{error:#}")))?;
-        command = parse(&settings.sources)?;
+        command = parse_command(&settings.sources)?;
     }
+
     let mut findings = line.findings(&settings.sources, role);
     for finding in &mut findings {
-        // A client may not need a file that its chain's settings name. If it does, it fails to read it.
-        finding.is_fatal &=
-            role != Role::Client || !settings.sources.catalogue.is::<Input>(&finding.name);
+        // A problem with an input file is not fatal for a client command, which may not need every
+        // file that the chain's settings name. If it needs the file, it fails when it reads it.
+        let is_client_input_file =
+            role == Role::Client && settings.sources.catalogue.is::<Input>(&finding.name);
+        finding.is_fatal &= !is_client_input_file;
     }
     report(&findings, Vec::new())?;
+
     if role == Role::Client {
-        // A misspelt port or URL would select another chain. Earlier releases ignored such keys, so they stop nothing.
-        for unknown in settings.sources.unknown_keys() {
-            output::note(&format!("warning: {unknown}"));
+        // A misspelt key for a port or URL would select another chain. This is only a warning,
+        // because earlier releases ignored unknown keys.
+        for unknown_key in settings.sources.unknown_keys() {
+            output::note(&format!("warning: {unknown_key}"));
         }
     }
+
     command.run(settings)
 }
 
-fn end(outcome: anyhow::Result<ExitCode>) -> ExitCode {
+/// Prints the error, if there is one, and returns the exit code. A closed output is not a failure.
+fn report_outcome(outcome: anyhow::Result<ExitCode>) -> ExitCode {
     match outcome {
         Ok(code) => code,
         Err(error) if error.is::<Closed>() => ExitCode::SUCCESS,
         Err(error) => {
             output::note(&format!("axolotl: {}", error_chain(error.as_ref())));
-            match error.is::<Usage>() {
-                true => ExitCode::from(EXIT_USAGE),
-                false => ExitCode::FAILURE,
+            if error.is::<Usage>() {
+                ExitCode::from(EXIT_USAGE)
+            } else {
+                ExitCode::FAILURE
             }
         }
     }

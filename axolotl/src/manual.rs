@@ -20,8 +20,8 @@ pub(crate) struct ManualArgs {
 /// # Errors
 /// When the directory cannot be written to.
 pub(crate) fn run(args: &ManualArgs) -> anyhow::Result<ExitCode> {
-    let written = fs::create_dir_all(&args.directory)
-        .and_then(|()| clap_mangen::generate_to(command(), &args.directory));
-    written.with_context(|| args.directory.display().to_string())?;
+    fs::create_dir_all(&args.directory)
+        .and_then(|()| clap_mangen::generate_to(command(), &args.directory))
+        .with_context(|| args.directory.display().to_string())?;
     Ok(ExitCode::SUCCESS)
 }

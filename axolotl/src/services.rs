@@ -1,6 +1,7 @@
 //! Starts a node, a gateway or a registry from its settings.
 //!
-//! A service never builds the whole command line: the code that declares it would stay in its resident memory.
+//! A service never builds the clap declaration of the whole command line, because the code that
+//! builds it would stay in the service's resident memory.
 
 use std::{ffi::OsString, process::ExitCode};
 
@@ -23,23 +24,30 @@ pub(crate) enum ServiceKind {
 }
 
 impl ServiceKind {
-    /// Returns the service that a command line starts, if any, and the line without the service's name.
+    /// Returns the service that a command line starts, if any, and the arguments without the
+    /// service's name.
     pub(crate) fn named_by(
         arguments: &[OsString],
-        is_registry: bool,
+        is_registry_link: bool,
     ) -> Option<(Self, Vec<OsString>)> {
-        let (mut rest, mut at) = (arguments.to_vec(), 1);
-        let mut next_name = || {
-            // The only flag that may come before a command.
-            while let Some(value) = rest.get(at)?.as_encoded_bytes().strip_prefix(b"--config") {
-                at += if value.is_empty() { 2 } else { 1 };
+        let mut rest = arguments.to_vec();
+        let mut index = 1;
+        let mut take_command_name = || {
+            // Skip `--config FILE` and `--config=FILE`, the only flag that may precede a command.
+            while let Some(suffix) = rest
+                .get(index)?
+                .as_encoded_bytes()
+                .strip_prefix(b"--config")
+            {
+                index += if suffix.is_empty() { 2 } else { 1 };
             }
-            rest.remove(at).into_string().ok()
+            rest.remove(index).into_string().ok()
         };
-        let service = match (is_registry, next_name()?.as_str()) {
+
+        let service = match (is_registry_link, take_command_name()?.as_str()) {
             (false, "node") => Self::Node,
             (false, "gateway") => Self::Gateway,
-            (false, "registry") if next_name()? == "serve" => Self::Registry,
+            (false, "registry") if take_command_name()? == "serve" => Self::Registry,
             (true, "serve") => Self::Registry,
             _ => return None,
         };
@@ -87,6 +95,7 @@ const REGISTRY_EXAMPLES: &str = "Examples:
   axolotl registry serve --runtime process       # starts four nodes on this machine
   axolotl registry serve --tls-port 9443         # you start the nodes, on other machines";
 
+/// Reads the configuration of a service and runs the service, or prints all faults of its settings.
 fn start<S: Service>(
     name: &str,
     line: Line,
@@ -95,35 +104,41 @@ fn start<S: Service>(
     let settings = settings::load(&line)?;
     let sources = &settings.sources;
     let values = plan::of_service(sources, S::ROLE);
-    let (findings, of_nodes) = settings.surroundings(S::ROLE, &values);
+    let (findings, node_setting_faults) = settings.surroundings(S::ROLE, &values);
     report(&findings, Vec::new())?;
+
     let help = format!("axolotl {name} --help");
-    let others = [line.unknown_flags, of_nodes].concat();
+    let other_faults = [line.unknown_flags, node_setting_faults].concat();
     let mut faults = match S::read(&values, sources) {
-        Ok(config) if others.is_empty() => {
-            let names = settings::environment()
+        Ok(config) if other_faults.is_empty() => {
+            let variable_names = settings::environment()
                 .into_keys()
                 .map(|name| name.to_string_lossy().into_owned());
-            let unread = variables::unused_variable_warnings(
-                names.collect(),
+            let unused_variables = variables::unused_variable_warnings(
+                variable_names.collect(),
                 S::ROLE.name(),
                 &help,
                 |name| sources.catalogue.has(S::ROLE, name),
             );
             let exposed_files = S::exposed_files(&config, &values);
             let exposed_files = exposed_files.iter().map(ToString::to_string).collect();
-            let warnings = [S::warnings(&config), exposed_files, unread].concat();
+            let warnings = [S::warnings(&config), exposed_files, unused_variables].concat();
+
+            // Free the settings first, because `run` returns only when the service stops.
             drop(settings);
             return Ok(run(config, &warnings));
         }
-        read => read.err().unwrap_or_default(),
+        result => result.err().unwrap_or_default(),
     };
-    faults.lines.splice(..0, others);
+
+    faults.lines.splice(..0, other_faults);
     output::note(&format!(
         "axolotl {name}: invalid configuration:\n{}\nSee `{help}`.",
         faults.lines.join("\n")
     ));
-    // systemd does not restart a service after a usage error.
+
+    // systemd does not restart a service after a usage error, so exit with a plain failure if a
+    // later start may succeed with the same settings.
     Ok(if faults.is_transient() {
         ExitCode::FAILURE
     } else {

@@ -1,4 +1,5 @@
-//! Connects the settings layer to this process: its variables and files, and the declarations of every role.
+//! Gives the settings layer this process's environment variables and files, and the settings that
+//! each role declares.
 
 use std::{env, path::Path};
 
@@ -22,32 +23,32 @@ use axolotl_tools::{
 use clap::{Arg, Args};
 
 /// Variable that names the settings file.
-const CONFIG: &str = "AXOLOTL_CONFIG";
-/// Variable with which a systemd unit names its `EnvironmentFile`. systemd drops a first line that has a byte order mark.
-const ENV_FILE: &str = "AXOLOTL_ENV_FILE";
+const CONFIG_VARIABLE: &str = "AXOLOTL_CONFIG";
+/// Variable with which a systemd unit names its `EnvironmentFile`. The program reads that file
+/// itself, because systemd drops a first line that has a byte order mark.
+const ENV_FILE_VARIABLE: &str = "AXOLOTL_ENV_FILE";
 /// Variable that marks a service of the Compose file, which gives all roles the same variables.
-const IN_COMPOSE: &str = "AXOLOTL_IN_COMPOSE";
-/// Where such a service finds copies of the files that its settings name.
-const STAGED: &str = "/etc/axolotl";
-/// Place in the help just before `--help`, which clap puts at 999.
-const LAST_FLAG: usize = 998;
+const IN_COMPOSE_VARIABLE: &str = "AXOLOTL_IN_COMPOSE";
+/// Where a Compose service finds copies of the files that its settings name.
+const STAGED_FILES_DIR: &str = "/etc/axolotl";
+/// Lists `--config` just before `--help`, whose `display_order` in clap is 999.
+const CONFIG_FLAG_DISPLAY_ORDER: usize = 998;
 
-/// Whether this process is a service of the Compose file.
+/// Returns whether this process is a service of the Compose file.
 pub(crate) fn is_in_compose() -> bool {
-    env::var_os(IN_COMPOSE).is_some()
+    env::var_os(IN_COMPOSE_VARIABLE).is_some()
 }
 
-/// Returns the flag that every command takes.
+/// Returns the `--config` flag, which every command takes.
 pub(crate) fn config_flag() -> Arg {
-    let flag = Arg::new("config")
+    Arg::new("config")
         .long("config")
-        .env(CONFIG)
-        .value_name("FILE");
-    let help = "Settings file: TOML, or KEY=VALUE lines. Flags and variables outrank it";
-    flag.value_parser(value::optional_path())
+        .env(CONFIG_VARIABLE)
+        .value_name("FILE")
+        .value_parser(value::optional_path())
         .global(true)
-        .display_order(LAST_FLAG)
-        .help(help)
+        .display_order(CONFIG_FLAG_DISPLAY_ORDER)
+        .help("Settings file: TOML, or KEY=VALUE lines. Flags and variables outrank it")
 }
 
 /// Returns the variables of this process.
@@ -57,43 +58,48 @@ pub(crate) fn environment() -> Environment {
 
 /// Returns the settings of all roles.
 pub(crate) fn catalogue() -> Catalogue {
-    let of_clients =
+    let client_command =
         WalletArgs::augment_args(EndpointArgs::augment_args(command_of::<ChainArgs>()));
     Catalogue::new(&[
         (Role::Registry, &command_of::<ServeArgs>()),
         (Role::Gateway, &command_of::<GatewayArgs>()),
         (Role::Node, &command_of::<NodeArgs>()),
         (Role::Launcher, &command_of::<UpArgs>()),
-        (Role::Client, &of_clients),
+        (Role::Client, &client_command),
     ])
 }
 
 /// Reads the flags, variables and files of this process.
 pub(crate) fn load(line: &Line) -> anyhow::Result<Settings> {
     let mut sources = Sources::new(catalogue(), environment()).with_flags(line.flags.clone());
-    if let Some(named) = sources.get(Role::Client, CONFIG) {
+
+    if let Some(config_path) = sources.get(Role::Client, CONFIG_VARIABLE) {
         anyhow::ensure!(
-            !named.text.is_empty(),
+            !config_path.text.is_empty(),
             Usage("--config is empty; name a file, or omit the flag".to_owned())
         );
-        let file = sources.original(CONFIG, &sources.expand(&named.text).0);
+        let file = sources.original(CONFIG_VARIABLE, &sources.expand(&config_path.text).0);
         sources.config =
             Some(SettingsFile::read(file.as_ref()).map_err(|error| Usage(error.to_string()))?);
     }
-    // Only root may be able to read it, or only systemd its syntax. Its variables have arrived then.
+
+    // Ignore a failure to read the `EnvironmentFile`: perhaps only root may open it, or only
+    // systemd understands its syntax. Either way, systemd has already passed on its variables.
     sources.env_file = sources
-        .variable(ENV_FILE)
+        .variable(ENV_FILE_VARIABLE)
         .and_then(|file| SettingsFile::read(Path::new(file)).ok());
+
     sources.is_in_compose = is_in_compose();
     if sources.is_in_compose {
-        sources.relocate(Path::new(STAGED));
+        sources.relocate(Path::new(STAGED_FILES_DIR));
     }
+
     Ok(Settings { sources, validate })
 }
 
-/// Returns what a role's start finds in exactly these values.
+/// Checks exactly these values in the way that `role` checks them when it starts.
 fn validate(role: Role, values: &Values, sources: &Sources) -> Validation {
-    let mut found = match role {
+    let mut validation = match role {
         Role::Registry => Validation::of::<ServeArgs>(values, sources),
         Role::Gateway => Validation::of::<GatewayArgs>(values, sources),
         Role::Node => Validation::of::<NodeArgs>(values, sources),
@@ -101,9 +107,9 @@ fn validate(role: Role, values: &Values, sources: &Sources) -> Validation {
         Role::Client => Validation::default(),
     };
     if role == Role::Registry {
-        found.faults.extend(credentials_fault(values, sources));
+        validation.faults.extend(credentials_fault(values, sources));
     }
-    found
+    validation
 }
 
 #[cfg(test)]

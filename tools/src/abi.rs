@@ -8,19 +8,22 @@ use axolotl_common::text::printable;
 use axolotl_jsonrpc::error::revert_reason;
 use serde_json::{Value, json};
 
-/// Describes a revert by its reason string, its panic or a custom error of the ABI; otherwise by its data.
+/// Describes a revert by its reason string, its panic code or a custom error of the ABI. Falls back
+/// to the raw data.
 pub(crate) fn reverted(data: &Bytes, abi: Option<&JsonAbi>) -> String {
     if data.is_empty() {
         return "execution reverted".to_owned();
     }
-    let custom = || {
+
+    let custom_error = || {
         abi?.errors().find_map(|error| {
             let arguments = DynSolValue::Tuple(error.decode_error(data).ok()?.body);
             Some(format!("{}{}", error.name, shown(&arguments)))
         })
     };
-    let reason = revert_reason(data).or_else(custom);
-    let reason = reason.unwrap_or_else(|| data.to_string());
+    let reason = revert_reason(data)
+        .or_else(custom_error)
+        .unwrap_or_else(|| data.to_string());
     format!("execution reverted: {}", printable(&reason))
 }
 
@@ -37,7 +40,8 @@ pub(crate) fn explain(mut error: RpcError, abi: Option<&JsonAbi>) -> RpcError {
     error
 }
 
-/// Returns a value as JSON: numbers as decimal text, since JSON's are too small.
+/// Returns a value as JSON. Numbers become decimal strings, because JSON numbers cannot hold 256
+/// bits.
 pub(crate) fn to_json(value: &DynSolValue) -> Value {
     match value {
         DynSolValue::Bool(value) => json!(value),
@@ -48,7 +52,7 @@ pub(crate) fn to_json(value: &DynSolValue) -> Value {
     }
 }
 
-/// Returns a value in the syntax of arguments.
+/// Returns a value in the syntax of command-line arguments.
 pub(crate) fn shown(value: &DynSolValue) -> String {
     match value {
         DynSolValue::Bool(value) => value.to_string(),

@@ -1,4 +1,5 @@
-//! Approvals by offline keys and by owners: key files, records that are pending at a node, and decisions that travel as files.
+//! Approvals by offline keys and by owners: key files, records that are pending at a node, and
+//! decisions that are passed from signer to signer as files.
 //!
 //! `axolotl authority` and `axolotl owner` differ in who may approve, and in what they print.
 
@@ -58,50 +59,43 @@ pub struct ChangesArgs {
 }
 
 impl ChangesArgs {
-    /// Prints the changes that are meant, or `none`.
+    /// Prints the pending changes that `is_selected` accepts, or `text_if_none` if there are none.
     pub(crate) async fn show(
         &self,
         sources: &Sources,
-        is_meant: fn(&PendingRecordReport) -> bool,
-        none: &str,
+        is_selected: fn(&PendingRecordReport) -> bool,
+        text_if_none: &str,
     ) -> anyhow::Result<()> {
         let mut changes = self.pending.open(sources)?.changes().await?;
-        changes.retain(|change| is_meant(&change.report));
+        changes.retain(|change| is_selected(&change.report));
+
         if self.output.json {
             output::print_json(&changes)
         } else if changes.is_empty() {
-            output::print(none)
+            output::print(text_if_none)
         } else {
-            output::print(
-                &changes
-                    .iter()
-                    .map(Reviewed::describe)
-                    .collect::<Vec<_>>()
-                    .join("\n"),
-            )
+            let descriptions: Vec<_> = changes.iter().map(Reviewed::describe).collect();
+            output::print(&descriptions.join("\n"))
         }
     }
 }
 
-/// Creates a key file; `shown` returns the lines with its public key.
+/// Creates a key file. `public_key_facts` returns the lines to print for the public key.
 pub(crate) fn new_key(
     args: &NewKeyArgs,
-    shown: fn(PublicKey) -> Vec<(&'static str, String)>,
+    public_key_facts: fn(PublicKey) -> Vec<(&'static str, String)>,
 ) -> anyhow::Result<()> {
     let key = KeyPair::generate();
     let text = Zeroizing::new(format!("{}\n", hex::encode(*key.seed())));
     create_exclusive(&args.file, text.as_bytes(), 0o600)?;
+
     let public = key.public();
-    match args.output.json {
-        true => output::print_json(&json!({ "file": args.file, "public_key": public })),
-        false => output::print(&table::facts(
-            &[
-                vec![("Key file", args.file.display().to_string())],
-                shown(public),
-            ]
-            .concat(),
-        )),
+    if args.output.json {
+        return output::print_json(&json!({ "file": args.file, "public_key": public }));
     }
+    let mut facts = vec![("Key file", args.file.display().to_string())];
+    facts.extend(public_key_facts(public));
+    output::print(&table::facts(&facts))
 }
 
 /// Reads an offline key or an authority key.
@@ -109,14 +103,16 @@ pub(crate) fn read_key(path: &Path) -> anyhow::Result<KeyPair> {
     read_key_with(path, &PasswordArgs::default())
 }
 
-/// As [`read_key`]; the password may lie in a file.
+/// Reads a key like [`read_key`], but may take the password from a file.
 pub(crate) fn read_key_with(path: &Path, password: &PasswordArgs) -> anyhow::Result<KeyPair> {
     let name = || path.display().to_string();
     let text = Zeroizing::new(user_file::read(path).with_context(name)?);
-    // An encrypted key is asked for its password: its holder sits at the terminal.
-    let password = match key_file::is_encrypted(&text) {
-        true => Some(password.existing(&name())?),
-        false => None,
+
+    // Prompting for the password is acceptable, because the key's holder is at the terminal.
+    let password = if key_file::is_encrypted(&text) {
+        Some(password.existing(&name())?)
+    } else {
+        None
     };
     let password = password.as_ref().map(|password| password.as_str());
     key_file::read(&text, password).with_context(name)
@@ -134,19 +130,20 @@ pub(crate) fn read_restart(file: &Path) -> anyhow::Result<SignedRecord> {
     })
 }
 
-/// Says how many holders of offline keys, and the owners of how many seats, have yet to sign a file.
+/// Returns a sentence on how many holders of offline keys, and the owners of how many seats, have
+/// yet to sign a file.
 pub(crate) fn still_missing(file: &Path, holders: usize, seats: usize) -> String {
     let plural = |count| if count == 1 { "" } else { "s" };
     let missing = [
         (holders > 0).then(|| format!("{holders} more holder{}", plural(holders))),
         (seats > 0).then(|| format!("the owner{0} of {seats} more seat{0}", plural(seats))),
     ];
-    match Vec::from_iter(missing.into_iter().flatten())
-        .join(" and ")
-        .as_str()
-    {
-        "" => format!("{} is complete.\n", file.display()),
-        missing => format!("{} needs {missing}.\n", file.display()),
+    let missing = Vec::from_iter(missing.into_iter().flatten()).join(" and ");
+
+    if missing.is_empty() {
+        format!("{} is complete.\n", file.display())
+    } else {
+        format!("{} needs {missing}.\n", file.display())
     }
 }
 
@@ -171,9 +168,9 @@ impl Approver {
         approvals: &[Approval],
     ) -> usize {
         let approves = |key: &&PublicKey| {
-            approvals
-                .iter()
-                .any(|one| one.key == **key && one.verify(&self.spec.chain, decision))
+            approvals.iter().any(|approval| {
+                approval.key == **key && approval.verify(&self.spec.chain, decision)
+            })
         };
         let offline = self.spec.authorities.offline_keys.as_ref();
         offline.map_or(0, |offline| {
@@ -183,8 +180,8 @@ impl Approver {
         })
     }
 
-    /// Accepts data loss in an epoch, or only that of the timeline to `disown`. Returns the
-    /// decision, and all approvals in the file.
+    /// Approves the loss of data in an epoch, or only the loss of the timeline to `disown`. Returns
+    /// the decision, and all approvals in the file.
     pub(crate) async fn accept_loss(
         &self,
         epoch: u64,
@@ -208,7 +205,8 @@ impl Approver {
         Ok((decision, approvals))
     }
 
-    /// Approves a restart, unless this key has signed another record with its number, and writes it back to its file.
+    /// Approves a restart record, and writes it back to its file. Fails if this key has signed
+    /// another record with the same number.
     pub(crate) async fn approve_restart(
         &self,
         signed: &mut SignedRecord,
@@ -222,6 +220,7 @@ impl Approver {
             signed.record.number,
             signed.record.hash(chain),
         )?;
+
         let decision = ApprovableDecision::Record {
             hash: signed.record.hash(chain),
         };

@@ -1,4 +1,5 @@
-//! `axolotl authority`: what the holders of a chain's offline keys decide, and signatures for a registry without a key.
+//! `axolotl authority`: what the holders of a chain's offline keys decide, and signatures for a
+//! registry without a key.
 
 mod sign;
 
@@ -148,7 +149,8 @@ pub struct AcceptLossArgs {
 /// Runs a command of `axolotl authority`.
 ///
 /// # Errors
-/// When a file cannot be read or written, a key is not one of the chain's, or the node cannot be asked.
+/// When a file cannot be read or written, a key is not one of the chain's, or the node cannot be
+/// asked.
 pub async fn run(args: AuthorityArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
     match args.command {
         AuthorityCommand::NewKey(args) => new_key(&args, |key| {
@@ -174,26 +176,29 @@ pub async fn run(args: AuthorityArgs, sources: &Sources) -> anyhow::Result<ExitC
 fn print_ca(args: &CaArgs) -> anyhow::Result<()> {
     let key = read_key(&args.key)?;
     let ca = Derived::of(&key).ca.pem();
-    match args.output.json {
-        true => output::print_json(&json!({ "public_key": key.public(), "ca": ca })),
-        false => output::print(&ca),
+    if args.output.json {
+        output::print_json(&json!({ "public_key": key.public(), "ca": ca }))
+    } else {
+        output::print(&ca)
     }
 }
 
 // Decisions that a node passes on.
 
 async fn approve(args: &ApproveArgs, sources: &Sources) -> anyhow::Result<()> {
-    let (key, pending) = (args.key.open()?, args.pending.open(sources)?);
+    let key = args.key.open()?;
+    let pending = args.pending.open(sources)?;
     let changes = pending.changes().await?;
+
     let epoch = Epoch(args.epoch);
-    let is_meant = |Reviewed { report: change, .. }: &&Reviewed| {
+    let is_selected = |Reviewed { report: change, .. }: &&Reviewed| {
         change.epoch == epoch
             && args
                 .record
                 .is_none_or(|record| record == change.record_hash)
     };
-    let mut meant = changes.iter().filter(is_meant);
-    let Some(change) = meant.next() else {
+    let mut selected = changes.iter().filter(is_selected);
+    let Some(change) = selected.next() else {
         let which = args
             .record
             .map_or(String::new(), |record| format!(" with record {record}"));
@@ -201,29 +206,32 @@ async fn approve(args: &ApproveArgs, sources: &Sources) -> anyhow::Result<()> {
             "no change to epoch {epoch} is pending{which}; `axolotl authority changes` lists them"
         );
     };
-    if meant.next().is_some() {
+    if selected.next().is_some() {
         bail!(
             "several records of epoch {epoch} are pending, so the authority key may be stolen; compare them with \
              `axolotl authority changes --json`, and name one with --record"
         );
     }
+
     output::note(&change.describe());
-    let (approval, next) = pending.approve(change, &key).await?;
-    match args.output.json {
-        true => output::print_json(&json!({ "epoch": epoch, "approval": approval })),
-        false => output::print(&format!("Approved by {}. {next}\n", approval.key)),
+    let (approval, next_step) = pending.approve(change, &key).await?;
+    if args.output.json {
+        output::print_json(&json!({ "epoch": epoch, "approval": approval }))
+    } else {
+        output::print(&format!("Approved by {}. {next_step}\n", approval.key))
     }
 }
 
 // Decisions in files.
 
 impl HolderArgs {
+    /// Opens the key, and checks that it is one of the chain's offline keys.
     fn open(&self) -> anyhow::Result<Approver> {
-        let (approver, genesis) = (
-            Approver::new(&self.genesis, &self.key)?,
-            self.genesis.display(),
-        );
-        let (spec, key) = (&approver.spec, &approver.key);
+        let approver = Approver::new(&self.genesis, &self.key)?;
+        let genesis = self.genesis.display();
+        let spec = &approver.spec;
+        let key = &approver.key;
+
         let advice = if spec.genesis.axolotl().owners.is_empty() {
             ""
         } else {
@@ -273,12 +281,16 @@ async fn accept_loss(args: &AcceptLossArgs) -> anyhow::Result<()> {
 }
 
 pub(crate) async fn approve_restart(args: &ApproveRestartArgs) -> anyhow::Result<()> {
-    let (args, records) = (&args.holder, &args.records);
+    let ApproveRestartArgs {
+        holder: args,
+        records,
+    } = args;
     let holder = args.open()?;
     let mut signed = read_restart(&args.file)?;
     let decision = holder
         .approve_restart(&mut signed, &args.file, records)
         .await?;
+
     output::note(&format!(
         "{} validators continue the chain above block {}; every later block is given up",
         signed.record.members.len(),

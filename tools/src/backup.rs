@@ -1,11 +1,13 @@
-//! `axolotl backup`: writes chain and registry of a running system to a directory (decision 44), or to an archive (decision 57).
+//! `axolotl backup`: writes chain and registry of a running system to a directory (decision 44), or
+//! to an archive (decision 57).
 //!
 //! ```text
-//! node ──snapshot──▶ registry ──snapshot, genesis, its own encrypted backup──▶ this command ──▶ DIR
-//! ```
+//! node ──snapshot──▶ registry ──snapshot, genesis, its own encrypted backup──▶ this command ──▶
+//! DIR ```
 //!
-//! A backup gets its name only after it was synced, read back and verified; older ones are removed only after that. The
-//! registry is notified of each outcome, and warns when backups fail or stay away.
+//! A backup gets its final name only after it is synced, read back and verified. Only then are
+//! older backups removed. The registry is notified of each outcome, and warns when backups fail or
+//! are overdue.
 
 mod disown;
 pub(crate) mod follow;
@@ -74,7 +76,7 @@ use crate::{
 
 /// A schedule repeats a failed backup after this time, unless its own interval is shorter.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5 * 60);
-/// Time for the head of a response: the registry gives up on a request earlier.
+/// How long to wait for the headers of a response. The registry's own timeout is shorter.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Lowest `--max-rate`: a server closes the connection of a much slower reader.
 const MIN_RATE: u64 = 1 << 20;
@@ -160,14 +162,15 @@ If the archive's share is merely not mounted, mount it instead: the new archive 
 }
 
 fn interval(text: &str) -> Result<Duration, &'static str> {
-    let time = Some(options::time(text)?);
-    time.filter(|time| (1..=366 * 86_400).contains(&time.as_secs()))
+    Some(options::time(text)?)
+        .filter(|time| (1..=366 * 86_400).contains(&time.as_secs()))
         .ok_or("expected a time from 1s to a year")
 }
 
 fn rate(text: &str) -> Result<u64, &'static str> {
-    let rate = user_file::value::size(text).filter(|rate| *rate >= MIN_RATE);
-    rate.ok_or("expected a size of 1m or more, such as 32m or 1g")
+    user_file::value::size(text)
+        .filter(|rate| *rate >= MIN_RATE)
+        .ok_or("expected a size of 1m or more, such as 32m or 1g")
 }
 
 fn read_password(file: Option<&Path>) -> anyhow::Result<Option<Password>> {
@@ -178,7 +181,8 @@ fn read_password(file: Option<&Path>) -> anyhow::Result<Option<Password>> {
 }
 
 impl BackupArgs {
-    /// Returns the chain whose saved settings apply, unless the command is about files or another machine.
+    /// Returns the chain whose saved settings apply, unless the command is about files or another
+    /// machine.
     pub fn site(&self) -> Option<SiteArgs> {
         let chain = match &self.command {
             None => &self.chain,
@@ -186,7 +190,9 @@ impl BackupArgs {
             Some(BackupCommand::Disown(args)) => &args.chain,
             Some(_) => return None,
         };
-        let (registry, local) = (&chain.registry, &chain.registry.local);
+
+        let registry = &chain.registry;
+        let local = &registry.local;
         let is_site = chain.data_dir.is_none() && (local.docker || registry.named().is_none());
         is_site.then(|| SiteArgs {
             home: local.home.clone(),
@@ -211,12 +217,16 @@ struct Outcome {
 
 impl Outcome {
     fn text(&self, verb: &str) -> String {
-        let (manifest, summary) = (&self.manifest, &self.manifest.summary);
-        let (path, size) = (self.path.display(), DecimalBytes(summary.size_bytes));
-        let registry = match self.password_checked {
-            true => "encrypted; the password opens it",
-            false => "encrypted; the password was not checked",
+        let manifest = &self.manifest;
+        let summary = &manifest.summary;
+        let path = self.path.display();
+        let size = DecimalBytes(summary.size_bytes);
+        let registry = if self.password_checked {
+            "encrypted; the password opens it"
+        } else {
+            "encrypted; the password was not checked"
         };
+
         let mut facts = vec![
             (
                 "Backup",
@@ -241,8 +251,11 @@ impl Outcome {
             let advice = "not included, since AUTHORITY_COMMAND signs; a restore needs that signer";
             facts.push(("Authority key", advice.to_owned()));
         }
-        let removed = self.removed.iter();
-        facts.extend(removed.map(|path| ("Removed", path.display().to_string())));
+        facts.extend(
+            self.removed
+                .iter()
+                .map(|path| ("Removed", path.display().to_string())),
+        );
         table::facts(&facts)
     }
 }
@@ -250,7 +263,7 @@ impl Outcome {
 /// Takes a backup, or one at each interval until SIGINT or SIGTERM; or verifies one.
 ///
 /// # Errors
-/// When a single backup fails or is interrupted. Nothing of it is left then.
+/// When a single backup fails or is interrupted. No partial backup is left behind.
 pub async fn run(args: BackupArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
     match &args.command {
         Some(BackupCommand::List(args)) => return inspect::list(args, sources),
@@ -259,9 +272,11 @@ pub async fn run(args: BackupArgs, sources: &Sources) -> anyhow::Result<ExitCode
         Some(BackupCommand::Disown(args)) => return disown::run(args, sources).await,
         None => {}
     }
+
     let url = url_of(args.directory.as_deref().unwrap_or(Path::new("")))?;
     let password = read_password(args.access.password_file.as_deref())?;
-    if args.follow || plain_directory(&url).is_none() {
+    let writes_archive = args.follow || plain_directory(&url).is_none();
+    if writes_archive {
         ensure!(password.is_some(), Usage(NEEDS_PASSWORD.to_owned()));
         ensure!(
             !args.options.state_only,
@@ -270,14 +285,17 @@ pub async fn run(args: BackupArgs, sources: &Sources) -> anyhow::Result<ExitCode
     } else if let Some(password) = &password {
         check_new_password(password).map_err(|error| Usage(format!("--password-file: {error}")))?;
     }
+
     let is_endless = args.follow || args.every.is_some();
-    // Mistakes that no later attempt gets past.
-    let remote = match args
+
+    // If the registry is given by URL, create its client at once, to fail on mistakes that no retry
+    // would correct.
+    let named_target = args
         .chain
         .registry
         .named()
-        .map(|_| args.chain.find(sources, Purpose::Backup))
-    {
+        .map(|_| args.chain.find(sources, Purpose::Backup));
+    let remote = match named_target {
         Some(Ok(target @ Target::Url { .. })) => Some(args.chain.operator(&target)?),
         _ => None,
     };
@@ -286,8 +304,9 @@ pub async fn run(args: BackupArgs, sources: &Sources) -> anyhow::Result<ExitCode
         password,
         args,
         sources: sources.clone(),
-        remote: remote.filter(|_| !is_endless),
+        fixed_client: remote.filter(|_| !is_endless),
     });
+
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
     let work = async {
@@ -307,53 +326,59 @@ pub async fn run(args: BackupArgs, sources: &Sources) -> anyhow::Result<ExitCode
     Ok(ExitCode::SUCCESS)
 }
 
+/// The arguments and secrets of one run of `axolotl backup`.
 struct Job {
     args: BackupArgs,
     sources: Sources,
-    /// The client of a single backup by URL, whose token may have come from a pipe.
-    remote: Option<RegistryClient>,
+    /// The client for a one-off backup of a registry that is given by URL. It is kept because its
+    /// token may have come from a pipe, which can be read only once.
+    fixed_client: Option<RegistryClient>,
     url: BackupUrl,
     password: Option<Password>,
 }
 
 impl Job {
-    /// Looks for the registry, which may have a new address or token.
+    /// Returns a client. Looks for the registry on each call, because it may have a new address or
+    /// token.
     fn registry(&self) -> anyhow::Result<RegistryClient> {
         let chain = &self.args.chain;
         let find = || chain.operator(&chain.find(&self.sources, Purpose::Backup)?);
         Ok(self
-            .remote
+            .fixed_client
             .clone()
             .map_or_else(find, Ok)?
             .with_timeout(RESPONSE_TIMEOUT))
     }
 
-    fn place(&self) -> Hash {
-        known::place(&self.url, self.args.mounted_from.as_deref())
+    /// Returns the hash by which the registry identifies the archive's location.
+    fn location_hash(&self) -> Hash {
+        known::location_hash(&self.url, self.args.mounted_from.as_deref())
     }
 
-    /// Opens the archive, with the secrets as their files have them now.
+    /// Opens the archive. Reads the secrets from their files again, since they may have changed.
     async fn session(&self) -> anyhow::Result<Session> {
-        let (access, registry) = (&self.args.access, self.registry()?);
-        let password = read_password(
-            access
-                .password_file
-                .as_deref()
-                .filter(|file| file.is_file()),
-        )?;
-        let password = password
+        let access = &self.args.access;
+        let registry = self.registry()?;
+
+        // Only a regular file can be read again. Otherwise use the password from the start.
+        let password_file = access
+            .password_file
+            .as_deref()
+            .filter(|file| file.is_file());
+        let password = read_password(password_file)?
             .or_else(|| self.password.clone())
             .context(NEEDS_PASSWORD)?;
-        let known = known::key_at(&registry, self.place()).await?;
+
+        let known_fingerprint = known::fingerprint_at(&registry, self.location_hash()).await?;
         let store = known::store(
             &self.url,
             &access.credentials(&self.url, &self.sources)?,
-            known,
+            known_fingerprint,
         )?;
         Box::pin(Session::open(
             registry,
             store.on_retry(stored::note_retry),
-            known,
+            known_fingerprint,
             password,
             self.args.options.clone(),
         ))
@@ -362,7 +387,8 @@ impl Job {
 
     /// Takes a backup, and notifies the registry of the outcome.
     async fn take(self: &Arc<Self>) -> anyhow::Result<Outcome> {
-        let (registry, options) = (self.registry()?, &self.args.options);
+        let registry = self.registry()?;
+        let options = &self.args.options;
         if let Some(directory) = plain_directory(&self.url) {
             return Box::pin(take::take(
                 &registry,
@@ -372,7 +398,9 @@ impl Job {
             ))
             .await;
         }
-        let (job, started) = (Arc::clone(self), Instant::now());
+
+        let job = Arc::clone(self);
+        let started = Instant::now();
         let outcome = detached(move || Handle::current().block_on(job.add_base()))
             .await
             .with_context(|| self.url.to_string());
@@ -386,11 +414,15 @@ impl Job {
         outcome
     }
 
+    /// Adds a base (a snapshot) and the registry's backup to the archive, and packs older blocks.
     async fn add_base(&self) -> anyhow::Result<Outcome> {
-        let (time, started) = (SystemTime::now(), Instant::now());
+        let time = SystemTime::now();
+        let started = Instant::now();
         let session = self.session().await?;
+
         let new = match Box::pin(session.take_base()).await {
-            // Retention is otherwise due only after the base that does not fit.
+            // Retention normally runs after a base is stored. This base does not fit, so make room
+            // first and try again.
             Err(error) if matches!(error.downcast_ref(), Some(ArchiveError::Full { .. })) => {
                 let bases = session.archive.outline()?.bases.into_iter();
                 let newest = bases.max_by_key(|base| (base.timeline(), base.height()));
@@ -399,10 +431,13 @@ impl Job {
             }
             taken => taken?,
         };
-        let (line, height) = (&new.base.holdings.chain_end.timelines, new.base.height());
+        let line = &new.base.holdings.chain_end.timelines;
+        let height = new.base.height();
         let has_key = session.save_registry(line.current()).await?;
+
+        // Pack the older blocks, unless the base includes them, as it does when the nodes' release
+        // is too old for packs.
         let mut catalog = session.archive.outline()?;
-        // A full base, from nodes that are too old for packs, has the history itself.
         let mut is_packing = new.contents.older_block_count == 0;
         while is_packing {
             let step = Box::pin(packing::step(
@@ -450,32 +485,37 @@ impl Job {
 
     async fn once(self: &Arc<Self>) -> anyhow::Result<()> {
         let outcome = self.take().await?;
-        match self.args.output.json {
-            true => output::print_json(&outcome),
-            false => output::print(&outcome.text("is written and verified")),
+        if self.args.output.json {
+            output::print_json(&outcome)
+        } else {
+            output::print(&outcome.text("is written and verified"))
         }
     }
 
-    /// Takes backups for ever. A restarted schedule continues from the newest one in its directory.
+    /// Takes backups for ever. A restarted schedule continues from the newest backup in its
+    /// directory.
     async fn repeat(self: &Arc<Self>, interval: Duration) -> anyhow::Result<()> {
         let newest = plain_directory(&self.url)
             .and_then(|directory| target::newest(directory, self.args.options.state_only));
         let age = newest.and_then(|time| SystemTime::now().duration_since(time).ok());
         let mut wait = age.map_or(Duration::ZERO, |age| interval.saturating_sub(age));
+
         loop {
             if !wait.is_zero() {
                 let due = humantime::format_rfc3339_seconds(SystemTime::now() + wait);
                 output::note(&format!("Next backup at {due}"));
                 sleep(wait).await;
             }
+
             let started = Instant::now();
             wait = match self.take().await {
                 Ok(outcome) => {
-                    let text = match self.args.output.json {
-                        true => serde_json::to_string(&outcome)?,
-                        false => outcome.text("is written and verified"),
+                    let text = if self.args.output.json {
+                        serde_json::to_string(&outcome)?
+                    } else {
+                        outcome.text("is written and verified")
                     };
-                    // Backups go on when nobody reads the output any more.
+                    // Ignore a failure to print: backups must go on when nobody reads the output.
                     let _ = output::print(&format!("{text}\n"));
                     interval.saturating_sub(started.elapsed())
                 }

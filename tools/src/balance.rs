@@ -30,7 +30,7 @@ pub struct BalanceArgs {
     output: OutputArgs,
 }
 
-struct Row {
+struct Account {
     name: Option<String>,
     address: Address,
 }
@@ -41,32 +41,34 @@ struct Row {
 /// When an account is unknown, or the node cannot be asked.
 pub async fn run(args: BalanceArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
     let wallet = Wallet::new(args.wallet.wallet.as_deref());
-    let mut rows = Vec::new();
-    for who in &args.accounts {
-        // An address needs no wallet.
-        let address = match axolotl_client::wallet::read_address(who) {
+
+    let mut accounts = Vec::new();
+    for argument in &args.accounts {
+        // Report an unusable wallet only for an account name, since an address needs no wallet.
+        let address = match axolotl_client::wallet::read_address(argument) {
             Ok(address) => address,
-            Err(fault) if who.starts_with("0x") => return Err(fault.into()),
+            Err(fault) if argument.starts_with("0x") => return Err(fault.into()),
             Err(_) => wallet
                 .as_ref()
                 .map_err(|e| anyhow::anyhow!("{e:#}"))?
-                .resolve(who)?,
+                .resolve(argument)?,
         };
         let name = wallet
             .as_ref()
             .ok()
             .and_then(|wallet| wallet.name_of(address));
-        rows.push(Row { name, address });
+        accounts.push(Account { name, address });
     }
+
     if args.accounts.is_empty() {
         let wallet = wallet?;
         for entry in wallet.list()?.entries {
             if let Some(address) = entry.keystore.address() {
                 let name = Some(entry.name);
-                rows.push(Row { name, address });
+                accounts.push(Account { name, address });
             }
         }
-        if rows.is_empty() && !args.output.json {
+        if accounts.is_empty() && !args.output.json {
             output::note(&format!(
                 "The wallet {} is empty: specify an address, or create an account with `axolotl wallet \
                  create NAME`.",
@@ -75,20 +77,22 @@ pub async fn run(args: BalanceArgs, sources: &Sources) -> anyhow::Result<ExitCod
             return Ok(ExitCode::SUCCESS);
         }
     }
+
     let node = locate::rpc(&args.rpc, sources)?;
-    let mut found = Vec::new();
-    for row in &rows {
-        let balance = node.balance(row.address).await.map_err(advise)?;
-        let nonce = node.nonce(row.address).await.map_err(advise)?;
-        found.push((row, balance, nonce));
+    let mut balances = Vec::new();
+    for account in &accounts {
+        let balance = node.balance(account.address).await.map_err(advise)?;
+        let nonce = node.nonce(account.address).await.map_err(advise)?;
+        balances.push((account, balance, nonce));
     }
+
     if args.output.json {
-        let accounts: Vec<_> = found
+        let accounts: Vec<_> = balances
             .iter()
-            .map(|(row, balance, nonce)| {
+            .map(|(account, balance, nonce)| {
                 json!({
-                    "name": row.name,
-                    "address": row.address.to_string(),
+                    "name": account.name,
+                    "address": account.address.to_string(),
                     "wei": balance.to_string(),
                     "ether": ether(*balance),
                     "nonce": nonce,
@@ -98,12 +102,13 @@ pub async fn run(args: BalanceArgs, sources: &Sources) -> anyhow::Result<ExitCod
         output::print_json(&json!({ "accounts": accounts }))?;
         return Ok(ExitCode::SUCCESS);
     }
-    let cells: Vec<_> = found
+
+    let cells: Vec<_> = balances
         .iter()
-        .map(|(row, balance, nonce)| {
+        .map(|(account, balance, nonce)| {
             [
-                plain(row.name.as_deref().unwrap_or("-")),
-                plain(row.address.to_string()),
+                plain(account.name.as_deref().unwrap_or("-")),
+                plain(account.address.to_string()),
                 plain(nonce.to_string()),
                 plain(ether(*balance)),
             ]

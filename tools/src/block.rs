@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 
 use crate::locate;
 
-/// Transactions whose hashes are shown as text; `--json` shows all.
+/// The maximum number of transaction hashes in the text output. `--json` shows all.
 const SHOWN_TRANSACTIONS: usize = 20;
 
 /// Arguments of `axolotl block`.
@@ -35,56 +35,62 @@ pub struct BlockArgs {
 
 /// The ways to name a block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Which {
+enum BlockSelector {
     Latest,
     Number(u64),
     Hash(B256),
 }
 
-fn which(text: &str) -> Result<Which, Usage> {
-    let wrong = || {
+fn parse_selector(text: &str) -> Result<BlockSelector, Usage> {
+    let invalid = || {
         Usage(format!(
             "{text:?} is not a valid block: expected `latest`, a height, or a hash of 0x and 64 hexadecimal \
              digits"
         ))
     };
+
     if text == "latest" {
-        return Ok(Which::Latest);
+        return Ok(BlockSelector::Latest);
     }
     if let Some(digits) = text.strip_prefix("0x") {
         if digits.len() == 64 {
-            return text.parse().map(Which::Hash).map_err(|_| wrong());
+            return text.parse().map(BlockSelector::Hash).map_err(|_| invalid());
         }
         return u64::from_str_radix(digits, 16)
-            .map(Which::Number)
-            .map_err(|_| wrong());
+            .map(BlockSelector::Number)
+            .map_err(|_| invalid());
     }
-    text.parse().map(Which::Number).map_err(|_| wrong())
+    text.parse()
+        .map(BlockSelector::Number)
+        .map_err(|_| invalid())
 }
 
-/// Prints a block; `--json` prints the node's own document.
+/// Prints a block. With `--json`, prints the block as the node returned it.
 ///
 /// # Errors
 /// When there is no such block, or the node cannot be asked.
 pub async fn run(args: BlockArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
-    let which = which(&args.block)?;
+    let selector = parse_selector(&args.block)?;
     let node = locate::rpc(&args.rpc, sources)?;
-    let (method, name) = match which {
-        Which::Latest => ("eth_getBlockByNumber", json!("latest")),
-        Which::Number(number) => ("eth_getBlockByNumber", json!(format!("{number:#x}"))),
-        Which::Hash(hash) => ("eth_getBlockByHash", json!(hash)),
+
+    let (method, block_id) = match selector {
+        BlockSelector::Latest => ("eth_getBlockByNumber", json!("latest")),
+        BlockSelector::Number(number) => ("eth_getBlockByNumber", json!(format!("{number:#x}"))),
+        BlockSelector::Hash(hash) => ("eth_getBlockByHash", json!(hash)),
     };
     let block = node
-        .call(method, json!([name, false]))
+        .call(method, json!([block_id, false]))
         .await
         .map_err(advise)?;
     if block.is_null() {
-        bail!("{}", missing(&node, which).await?);
+        bail!("{}", explain_missing_block(&node, selector).await?);
     }
+
     if args.output.json {
         output::print_json(&block)?;
     } else {
-        // Another client, or an allow list, may refuse this. The builder is then unknown.
+        // Another Ethereum client, or a method allow list, may refuse the call for the chain's
+        // origin (its genesis height). The block's builder is then not shown.
         let origin = node.origin().await.ok();
         let text = render(&block, origin);
         let text = text.with_context(|| format!("{} gave no block: {block}", node.name()))?;
@@ -93,30 +99,32 @@ pub async fn run(args: BlockArgs, sources: &Sources) -> anyhow::Result<ExitCode>
     Ok(ExitCode::SUCCESS)
 }
 
-async fn missing(node: &JsonRpc, which: Which) -> anyhow::Result<String> {
+async fn explain_missing_block(node: &JsonRpc, selector: BlockSelector) -> anyhow::Result<String> {
     let head = node.block_number().await.map_err(advise)?;
     let url = node.name();
-    Ok(match which {
-        Which::Latest => format!("{url} has no block yet"),
-        Which::Number(number) => {
+    Ok(match selector {
+        BlockSelector::Latest => format!("{url} has no block yet"),
+        BlockSelector::Number(number) => {
             format!("there is no block {number} yet: {url} is at height {head}")
         }
-        Which::Hash(hash) => format!("{url} (height {head}) knows no block {hash}"),
+        BlockSelector::Hash(hash) => format!("{url} (height {head}) knows no block {hash}"),
     })
 }
 
+/// Formats a block as text. Returns `None` if a required field is missing or malformed.
 fn render(block: &Value, origin: Option<Origin>) -> Option<String> {
     let number = quantity(&block["number"])?;
     let seconds = quantity(&block["timestamp"])?;
     let time = std::time::UNIX_EPOCH.checked_add(std::time::Duration::from_secs(seconds))?;
     let transactions = block["transactions"].as_array()?;
-    let word = |name: &str| block[name].as_str().map(str::to_owned);
+    let text_field = |name: &str| block[name].as_str().map(str::to_owned);
+
     let mut lines = vec![
         ("Block", number.to_string()),
-        ("Hash", word("hash")?),
-        ("Parent", word("parentHash")?),
+        ("Hash", text_field("hash")?),
+        ("Parent", text_field("parentHash")?),
         ("Time", output::time_text(time)),
-        ("State root", word("stateRoot")?),
+        ("State root", text_field("stateRoot")?),
         (
             "Gas used",
             format!(
@@ -126,16 +134,17 @@ fn render(block: &Value, origin: Option<Origin>) -> Option<String> {
             ),
         ),
     ];
-    // An old chain's blocks may predate London.
+    // An old chain's blocks may predate the London fork, and so have no base fee.
     if let Some(fee) = quantity(&block["baseFeePerGas"]) {
         let fee = gwei(alloy_primitives::U256::from(fee));
         lines.push(("Base fee", format!("{fee} gwei")));
     }
-    let extra_data: Bytes = word("extraData")?.parse().ok()?;
+    let extra_data: Bytes = text_field("extraData")?.parse().ok()?;
     if let Some(builder) = origin.and_then(|origin| builder_of(number, &extra_data, origin)) {
         lines.push(("Built by", builder.peer_id()));
     }
     lines.push(("Transactions", transactions.len().to_string()));
+
     let mut text = table::facts(&lines);
     for hash in transactions.iter().take(SHOWN_TRANSACTIONS) {
         text.push_str(&format!("  {}\n", hash.as_str()?));
@@ -154,10 +163,13 @@ mod tests {
     #[test]
     fn blocks_are_named_in_three_ways() {
         let hash = format!("0x{}", "ab".repeat(32));
-        assert_eq!(which("latest"), Ok(Which::Latest));
-        assert_eq!(which("12"), Ok(Which::Number(12)));
-        assert_eq!(which("0x12"), Ok(Which::Number(18)));
-        assert_eq!(which(&hash), Ok(Which::Hash(hash.parse().unwrap())));
+        assert_eq!(parse_selector("latest"), Ok(BlockSelector::Latest));
+        assert_eq!(parse_selector("12"), Ok(BlockSelector::Number(12)));
+        assert_eq!(parse_selector("0x12"), Ok(BlockSelector::Number(18)));
+        assert_eq!(
+            parse_selector(&hash),
+            Ok(BlockSelector::Hash(hash.parse().unwrap()))
+        );
         for bad in [
             "",
             "newest",
@@ -167,7 +179,7 @@ mod tests {
             &format!("{hash}00"),
             "1.5",
         ] {
-            assert!(which(bad).is_err(), "{bad:?}");
+            assert!(parse_selector(bad).is_err(), "{bad:?}");
         }
     }
 
@@ -186,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_of_any_block_can_be_shown() {
+    fn any_block_timestamp_can_be_formatted() {
         let far = std::time::UNIX_EPOCH + std::time::Duration::from_secs(1 << 40);
         assert_eq!(output::time_text(far), "9999-12-31T23:59:59Z");
         assert_eq!(

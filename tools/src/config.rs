@@ -53,7 +53,8 @@ pub struct ScopeArgs {
 }
 
 impl ConfigCommand {
-    /// Returns the chain whose remembered settings apply, if it is about one.
+    /// Returns the chain whose remembered settings apply, or `None` if the command is not about a
+    /// chain of `axolotl up`.
     pub fn site(&self) -> Option<&SiteArgs> {
         match self {
             Self::Show { scope, .. } | Self::Check(scope) => {
@@ -64,11 +65,11 @@ impl ConfigCommand {
     }
 }
 
-/// The values of each role, and what does not arrive.
-type Resolved = (BTreeMap<Role, Values>, Vec<Finding>);
+/// The values of each role, and the findings about settings that do not reach their service.
+type ResolvedSettings = (BTreeMap<Role, Values>, Vec<Finding>);
 
 impl ScopeArgs {
-    fn resolve(&self, settings: &Settings) -> anyhow::Result<Resolved> {
+    fn resolve(&self, settings: &Settings) -> anyhow::Result<ResolvedSettings> {
         let sources = &settings.sources;
         let Some(role) = self.role else {
             let mut plan = self.site.plan(settings)?;
@@ -79,6 +80,7 @@ impl ScopeArgs {
             let values = roles.map(|role| (role, plan.of(role).clone())).collect();
             return Ok((values, plan.findings));
         };
+
         let values = plan::of_service(sources, role);
         let (findings, _) = settings.surroundings(role, &values);
         Ok(([(role, values)].into(), findings))
@@ -98,9 +100,10 @@ pub fn run(command: &ConfigCommand, settings: &Settings) -> anyhow::Result<ExitC
     Ok(ExitCode::SUCCESS)
 }
 
-fn show(scope: &ScopeArgs, all: bool, settings: &Settings) -> anyhow::Result<()> {
+fn show(scope: &ScopeArgs, include_defaults: bool, settings: &Settings) -> anyhow::Result<()> {
     let (values, findings) = scope.resolve(settings)?;
     let catalogue = &settings.sources.catalogue;
+
     let mut rows = Vec::new();
     for (role, values) in &values {
         for (name, default) in catalogue.of(*role) {
@@ -109,7 +112,7 @@ fn show(scope: &ScopeArgs, all: bool, settings: &Settings) -> anyhow::Result<()>
                     Some(catalogue.shown(name, &value.text)),
                     value.source.to_string(),
                 ),
-                None if !all => continue,
+                None if !include_defaults => continue,
                 None if scope.role.is_none()
                     && scope.site.launcher().decides(catalogue, *role, name) =>
                 {
@@ -120,9 +123,15 @@ fn show(scope: &ScopeArgs, all: bool, settings: &Settings) -> anyhow::Result<()>
             rows.push((role.name(), name, value, source));
         }
     }
+
     if scope.output.json {
-        let row = |(role, name, value, source)| json!({ "role": role, "name": name, "value": value, "source": source });
-        output::print_json(&json!({ "settings": rows.into_iter().map(row).collect::<Vec<_>>() }))?;
+        let entries: Vec<_> = rows
+            .into_iter()
+            .map(|(role, name, value, source)| {
+                json!({ "role": role, "name": name, "value": value, "source": source })
+            })
+            .collect();
+        output::print_json(&json!({ "settings": entries }))?;
     } else if rows.is_empty() {
         output::print("Every setting has its default; --all lists them.\n")?;
     } else {
@@ -142,27 +151,29 @@ fn show(scope: &ScopeArgs, all: bool, settings: &Settings) -> anyhow::Result<()>
             false,
         ))?;
     }
+
     report(&findings, Vec::new())
 }
 
 fn check(scope: &ScopeArgs, settings: &Settings) -> anyhow::Result<()> {
     let (values, mut findings) = scope.resolve(settings)?;
-    let of_registry = values.get(&Role::Registry);
-    findings.extend(
-        of_registry
-            .and_then(|values| crate::backup::stored::missing_key(values, &settings.sources)),
-    );
+    if let Some(registry_values) = values.get(&Role::Registry) {
+        findings.extend(crate::backup::stored::missing_key(
+            registry_values,
+            &settings.sources,
+        ));
+    }
+
     let Validation {
         mut faults,
         mut warnings,
         exposed_files,
     } = match scope.role {
         Some(role) => {
-            let mut found = (settings.validate)(role, &values[&role], &settings.sources);
-            found
-                .faults
-                .extend(settings.surroundings(role, &values[&role]).1);
-            found
+            let mut validation = (settings.validate)(role, &values[&role], &settings.sources);
+            let (_, surrounding_faults) = settings.surroundings(role, &values[&role]);
+            validation.faults.extend(surrounding_faults);
+            validation
         }
         None => {
             let plan = scope.site.plan(settings)?;
@@ -173,7 +184,9 @@ fn check(scope: &ScopeArgs, settings: &Settings) -> anyhow::Result<()> {
                     .err()
                     .map(|why| format!("GENESIS_TEMPLATE_FILE: {why:#}")),
             );
-            // The plan's findings already name a gateway that is more open than its nodes.
+
+            // No warning is needed here: the plan's findings already report a gateway that is more
+            // open than its nodes.
             let warnings = Vec::new();
             Validation {
                 faults,
@@ -183,7 +196,8 @@ fn check(scope: &ScopeArgs, settings: &Settings) -> anyhow::Result<()> {
         }
     };
 
-    // A start only warns of a writable file, so that an upgrade stops no service.
+    // A file that others can write fails this check. A starting service only warns about such a
+    // file, so that an upgrade does not stop the service.
     for file in exposed_files {
         if file.is_writable {
             faults.push(file.to_string());
@@ -193,10 +207,10 @@ fn check(scope: &ScopeArgs, settings: &Settings) -> anyhow::Result<()> {
     }
 
     if scope.output.json {
-        let texts = |fatal| {
+        let texts = |is_fatal| {
             findings
                 .iter()
-                .filter(move |one| one.is_fatal == fatal)
+                .filter(move |finding| finding.is_fatal == is_fatal)
                 .map(ToString::to_string)
         };
         let errors: Vec<String> = faults.iter().cloned().chain(texts(true)).collect();
@@ -205,6 +219,7 @@ fn check(scope: &ScopeArgs, settings: &Settings) -> anyhow::Result<()> {
             &json!({ "valid": errors.is_empty(), "errors": errors, "warnings": warnings }),
         )?;
     }
+
     for warning in &warnings {
         output::note(&format!("warning: {warning}"));
     }

@@ -1,4 +1,5 @@
-//! `axolotl conflict`: the note of a node whose chain contradicts a record of the authority.
+//! `axolotl conflict`: shows or clears the note that a node stores when its chain contradicts an
+//! epoch record signed by the authority.
 
 use std::{path::PathBuf, process::ExitCode};
 
@@ -39,19 +40,23 @@ pub struct DirArgs {
     output: OutputArgs,
 }
 
-/// Runs a command on the note. Clearing needs the directory for itself: the node must be stopped.
+/// Shows or clears the conflict note. Clearing locks the data directory, so the node must be
+/// stopped.
 ///
 /// # Errors
-/// When the directory is no node's, is in use, or cannot be read or changed.
+/// When the directory is not a node's data directory, is in use, or cannot be read or changed.
 pub fn run(args: ConflictArgs) -> anyhow::Result<ExitCode> {
-    let (args, clears) = match args.command {
+    let (args, should_clear) = match args.command {
         ConflictCommand::Show(args) => (args, false),
         ConflictCommand::Clear(args) => (args, true),
     };
+
     check_data_dir(&args.data_dir)?;
     let note = DataDir::record_in(&args.data_dir, CONFLICT_RECORD)?;
     let note = note.map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
-    if clears && note.is_some() {
+
+    let clears_note = should_clear && note.is_some();
+    if clears_note {
         let dir = args
             .password
             .open(&args.data_dir)
@@ -61,12 +66,13 @@ pub fn run(args: ConflictArgs) -> anyhow::Result<ExitCode> {
             dir.mark_stopped()?;
         }
     }
+
     if args.output.json {
-        let cleared = clears && note.is_some();
-        output::print_json(&json!({ "conflict": note, "cleared": cleared }))?;
+        output::print_json(&json!({ "conflict": note, "cleared": clears_note }))?;
         return Ok(ExitCode::SUCCESS);
     }
-    output::print(&match (note, clears) {
+
+    output::print(&match (note, should_clear) {
         (None, _) => "no conflict is noted\n".to_owned(),
         (Some(why), false) => format!("{why}\n"),
         (Some(why), true) => format!("cleared: {why}\n"),

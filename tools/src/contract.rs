@@ -1,4 +1,4 @@
-//! `axolotl contract`: contracts by their ABI.
+//! `axolotl contract`: deploys and calls contracts by their ABI.
 
 use std::{
     path::{Path, PathBuf},
@@ -26,7 +26,7 @@ use crate::{
     transact::{Act, Sender, TransactArgs, transact},
 };
 
-/// Largest file with an ABI or code: compilers write some hundred kilobytes.
+/// The size limit of a file with an ABI or code. Compilers write a few hundred kilobytes.
 const MAX_FILE_BYTES: u64 = 16 << 20;
 
 /// Arguments of `axolotl contract`.
@@ -117,34 +117,30 @@ struct SendArgs {
 /// Runs a command on a contract.
 ///
 /// # Errors
-/// When a file or argument does not fit, or the node refuses.
+/// When a file or argument is invalid, or the node refuses the request.
 pub async fn run(args: ContractArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
     match args.command {
         ContractCommand::Deploy(args) => {
-            let (abi, code) = read(&args.abi)?;
-            let data = creation(&args, &abi, code)?;
-            args.pay
-                .pay(
-                    locate::rpc(&args.pay.how.rpc, sources)?,
-                    TxKind::Create,
-                    data,
-                    &abi,
-                )
-                .await
+            let (abi, code) = read_artifact(&args.abi)?;
+            let data = creation_data(&args, &abi, code)?;
+            let node = locate::rpc(&args.pay.how.rpc, sources)?;
+            args.pay.send(node, TxKind::Create, data, &abi).await
         }
         ContractCommand::Call(args) => call(&args, sources).await,
         ContractCommand::Send(args) => {
-            let (abi, _) = read(&args.function.abi)?;
-            let (contract, _, data) = args.function.read(&abi)?;
+            let (abi, _) = read_artifact(&args.function.abi)?;
+            let (contract, _, data) = args.function.encode_call(&abi)?;
             let node = locate::rpc(&args.pay.how.rpc, sources)?;
-            need_code(&node, contract).await?;
-            args.pay.pay(node, TxKind::Call(contract), data, &abi).await
+            ensure_has_code(&node, contract).await?;
+            args.pay
+                .send(node, TxKind::Call(contract), data, &abi)
+                .await
         }
     }
 }
 
 /// Refuses an account without code, at which every call succeeds and does nothing.
-async fn need_code(node: &JsonRpc, contract: Address) -> anyhow::Result<()> {
+async fn ensure_has_code(node: &JsonRpc, contract: Address) -> anyhow::Result<()> {
     let code = node
         .call("eth_getCode", json!([contract, "latest"]))
         .await
@@ -166,6 +162,7 @@ fn check_addresses(value: &DynSolValue, argument: &str) -> Result<(), Usage> {
             read_address(&format!("0x{spelling}"))?;
         }
     }
+
     let parts = value
         .as_array()
         .or(value.as_fixed_seq())
@@ -176,7 +173,8 @@ fn check_addresses(value: &DynSolValue, argument: &str) -> Result<(), Usage> {
 }
 
 impl PayArgs {
-    async fn pay(
+    /// Signs and sends a transaction, and waits for its receipt.
+    async fn send(
         &self,
         node: JsonRpc,
         to: TxKind,
@@ -188,42 +186,42 @@ impl PayArgs {
             (Some(name), None) => Sender::of_wallet(&self.how, name)?,
             _ => bail!(Usage("specify one signer: --from or --dev".to_owned())),
         };
-        let amount = self.value.0;
-        transact(
-            node,
-            &self.how,
-            &sender,
-            Act {
-                to,
-                amount,
-                data,
-                abi: Some(abi),
-            },
-        )
-        .await
+
+        let act = Act {
+            to,
+            amount: self.value.0,
+            data,
+            abi: Some(abi),
+        };
+        transact(node, &self.how, &sender, act).await
     }
 }
 
-/// Reads a file of a compiler: its ABI, and the creation code if it has one.
-fn read(path: &Path) -> anyhow::Result<(JsonAbi, Option<Bytes>)> {
+/// Reads a compiler's output file, and returns the ABI, and the creation code if the file has any.
+fn read_artifact(path: &Path) -> anyhow::Result<(JsonAbi, Option<Bytes>)> {
     let name = || path.display().to_string();
     let text = axolotl_client::read_file(path, MAX_FILE_BYTES)?;
     let output = serde_json::from_str(&text).with_context(name)?;
     let mut artifact = only_contract(output).with_context(name)?;
-    // `evm` is solc's standard JSON, `bin` its --combined-json.
-    let places = ["/bytecode", "/evm/bytecode", "/data/bytecode", "/bin"];
-    let code = places.iter().find_map(|place| artifact.pointer(place));
+
+    // Each compiler puts the code elsewhere. `/evm/bytecode` is for solc's standard JSON, and
+    // `/bin` for its --combined-json.
+    let pointers = ["/bytecode", "/evm/bytecode", "/data/bytecode", "/bin"];
+    let code = pointers
+        .iter()
+        .find_map(|pointer| artifact.pointer(pointer));
     let code = match code.unwrap_or(&Value::Null) {
         // Foundry has an object, Hardhat and Vyper have text.
         Value::Object(code) => code.get("object").and_then(Value::as_str),
         code => code.as_str(),
     };
-    let code = code.map(|code| hex::decode(code).map(Bytes::from));
     let code = code
+        .map(|code| hex::decode(code).map(Bytes::from))
         .transpose()
         .with_context(|| format!("{}: `bytecode`; were its libraries linked?", path.display()))?;
+
     let abi = match artifact.get_mut("abi") {
-        // Older versions of solc nest it as text.
+        // Older versions of solc embed the ABI as a string of JSON.
         Some(Value::String(text)) => serde_json::from_str(text).with_context(name)?,
         Some(abi) => abi.take(),
         None => artifact,
@@ -232,11 +230,13 @@ fn read(path: &Path) -> anyhow::Result<(JsonAbi, Option<Bytes>)> {
     Ok((abi, code))
 }
 
-/// Returns the contract in solc's whole output, where it must be the only one; other files are returned as they are.
+/// Extracts the contract from solc's complete output, which must hold exactly one. Any other kind
+/// of file is returned unchanged.
 fn only_contract(mut output: Value) -> anyhow::Result<Value> {
     let Some(Value::Object(listed)) = output.get_mut("contracts").map(Value::take) else {
         return Ok(output);
     };
+
     let mut contracts = Vec::new();
     for (name, entry) in listed {
         match entry {
@@ -245,6 +245,7 @@ fn only_contract(mut output: Value) -> anyhow::Result<Value> {
             contract => contracts.push((name, contract)),
         }
     }
+
     let names: Vec<&str> = contracts.iter().map(|(name, _)| name.as_str()).collect();
     ensure!(
         names.len() == 1,
@@ -255,13 +256,14 @@ fn only_contract(mut output: Value) -> anyhow::Result<Value> {
     Ok(contracts.swap_remove(0).1)
 }
 
-/// Reads arguments by their types.
-fn values(inputs: &[Param], arguments: &[String]) -> anyhow::Result<Vec<DynSolValue>> {
+/// Parses command-line arguments as values of the types of `inputs`.
+fn parse_arguments(inputs: &[Param], arguments: &[String]) -> anyhow::Result<Vec<DynSolValue>> {
     let expected = || {
-        let inputs = inputs
+        inputs
             .iter()
-            .map(|input| format!("{} {}", input.ty, input.name));
-        inputs.collect::<Vec<_>>().join(", ")
+            .map(|input| format!("{} {}", input.ty, input.name))
+            .collect::<Vec<_>>()
+            .join(", ")
     };
     ensure!(
         inputs.len() == arguments.len(),
@@ -272,27 +274,26 @@ fn values(inputs: &[Param], arguments: &[String]) -> anyhow::Result<Vec<DynSolVa
             expected()
         ))
     );
-    let read = |(input, argument): (&Param, &String)| {
+
+    let parse = |(input, argument): (&Param, &String)| {
         let kind: DynSolType = input.resolve().with_context(|| input.ty.clone())?;
-        let value = kind.coerce_str(argument);
-        let value = value
+        let value = kind
+            .coerce_str(argument)
             .map_err(|error| Usage(format!("{argument:?} is not a valid {}: {error}", input.ty)))?;
         check_addresses(&value, argument)?;
         Ok(value)
     };
-    inputs.iter().zip(arguments).map(read).collect()
+    inputs.iter().zip(arguments).map(parse).collect()
 }
 
-fn creation(args: &DeployArgs, abi: &JsonAbi, code: Option<Bytes>) -> anyhow::Result<Bytes> {
+/// Returns the data of a deployment: the creation code, followed by the constructor's arguments.
+fn creation_data(args: &DeployArgs, abi: &JsonAbi, code: Option<Bytes>) -> anyhow::Result<Bytes> {
     let code = match &args.code {
         None => code,
         Some(path) => {
             let text = axolotl_client::read_file(path, MAX_FILE_BYTES)?;
-            Some(
-                hex::decode(text.trim())
-                    .with_context(|| path.display().to_string())?
-                    .into(),
-            )
+            let bytes = hex::decode(text.trim()).with_context(|| path.display().to_string())?;
+            Some(bytes.into())
         }
     };
     let code = code.filter(|code| !code.is_empty()).with_context(|| {
@@ -301,13 +302,15 @@ fn creation(args: &DeployArgs, abi: &JsonAbi, code: Option<Bytes>) -> anyhow::Re
             args.abi.display()
         )
     })?;
+
     let encoded = match &abi.constructor {
         Some(constructor) => {
-            let values = values(&constructor.inputs, &args.arguments)?;
+            let values = parse_arguments(&constructor.inputs, &args.arguments)?;
             constructor.abi_encode_input(&values)?
         }
         None => {
-            values(&[], &args.arguments)?;
+            // Refuse any argument, since the contract has no constructor.
+            parse_arguments(&[], &args.arguments)?;
             Vec::new()
         }
     };
@@ -316,13 +319,14 @@ fn creation(args: &DeployArgs, abi: &JsonAbi, code: Option<Bytes>) -> anyhow::Re
 
 impl FunctionArgs {
     /// Returns the contract, the function, and the data of a call.
-    fn read(&self, abi: &JsonAbi) -> anyhow::Result<(Address, Function, Bytes)> {
+    fn encode_call(&self, abi: &JsonAbi) -> anyhow::Result<(Address, Function, Bytes)> {
         let contract = read_address(&self.contract)?;
-        let is_meant = |function: &&Function| {
+
+        let is_requested = |function: &&Function| {
             function.name == self.function || function.signature() == self.function.replace(' ', "")
         };
-        let found: Vec<&Function> = abi.functions().filter(is_meant).collect();
-        let function = match found[..] {
+        let candidates: Vec<&Function> = abi.functions().filter(is_requested).collect();
+        let function = match candidates[..] {
             [function] => function,
             [] => {
                 let all: Vec<String> = abi.functions().map(Function::signature).collect();
@@ -333,7 +337,10 @@ impl FunctionArgs {
                 )))
             }
             _ => {
-                let all: Vec<String> = found.iter().map(|function| function.signature()).collect();
+                let all: Vec<String> = candidates
+                    .iter()
+                    .map(|function| function.signature())
+                    .collect();
                 bail!(Usage(format!(
                     "several functions {:?}: specify one of {}",
                     self.function,
@@ -341,28 +348,28 @@ impl FunctionArgs {
                 )))
             }
         };
-        let values = values(&function.inputs, &self.arguments)?;
-        Ok((
-            contract,
-            function.clone(),
-            function.abi_encode_input(&values)?.into(),
-        ))
+
+        let values = parse_arguments(&function.inputs, &self.arguments)?;
+        let data = function.abi_encode_input(&values)?;
+        Ok((contract, function.clone(), data.into()))
     }
 }
 
 async fn call(args: &CallArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
-    let (abi, _) = read(&args.function.abi)?;
-    let (contract, function, data) = args.function.read(&abi)?;
+    let (abi, _) = read_artifact(&args.function.abi)?;
+    let (contract, function, data) = args.function.encode_call(&abi)?;
     let node = locate::rpc(&args.rpc, sources)?;
+
     let params = json!([{ "to": contract, "data": data }, "latest"]);
     let answer = node.call("eth_call", params).await;
     let answer = answer.map_err(|error| advise(explain(error, Some(&abi))))?;
     let answer: Bytes = serde_json::from_value(answer).context("the answer of eth_call")?;
     if answer.is_empty() {
-        need_code(&node, contract).await?;
+        ensure_has_code(&node, contract).await?;
     }
-    let alloy = alloy_dyn_abi::FunctionExt::abi_decode_output(&function, &answer);
-    let values = alloy.context("the contract's return data does not match its ABI")?;
+
+    let values = alloy_dyn_abi::FunctionExt::abi_decode_output(&function, &answer)
+        .context("the contract's return data does not match its ABI")?;
     if args.output.json {
         let values: Vec<Value> = values.iter().map(to_json).collect();
         output::print_json(&values)?;
@@ -395,7 +402,7 @@ mod tests {
             function: name.to_owned(),
             arguments: arguments.iter().map(|word| (*word).to_owned()).collect(),
         };
-        args.read(&read(path)?.0)
+        args.encode_call(&read_artifact(path)?.0)
             .map(|(_, _, data)| data.to_string())
     }
 

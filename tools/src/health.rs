@@ -1,5 +1,5 @@
-//! `axolotl health`: asks this machine's node or gateway whether it is alive, for health checks of containers
-//! and supervisors.
+//! `axolotl health`: asks this machine's node or gateway whether it is alive, for the health checks
+//! of containers and supervisors.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -40,15 +40,17 @@ pub struct HealthArgs {
     output: OutputArgs,
 }
 
-/// Prints the node's answer. The exit code is 0 when the node is healthy, 1 when it is not or does not answer.
+/// Prints the node's answer. The exit code is 0 when the node is healthy, and 1 when it is
+/// unhealthy or does not answer.
 ///
 /// # Errors
 /// When the HTTP client cannot be set up, or standard output is closed.
 pub async fn run(args: HealthArgs) -> anyhow::Result<ExitCode> {
     let probe = if args.ready { "/readyz" } else { "/livez" };
-    let at = SocketAddr::new(asked_at(args.bind_addr), args.http_port);
+    let address = SocketAddr::new(asked_at(args.bind_addr), args.http_port);
     let client = http::client_of(Trust::Everybody, None, args.timeout)?;
-    let (url, answer) = http::ask_here(&client, at, probe).await;
+
+    let (url, answer) = http::ask_here(&client, address, probe).await;
     let (healthy, status, detail) = match answer {
         Ok(response) => {
             let code = response.status();
@@ -57,18 +59,19 @@ pub async fn run(args: HealthArgs) -> anyhow::Result<ExitCode> {
         }
         Err(error) => (false, None, http::cause(&error)),
     };
+
     if args.output.json {
         output::print_json(&json!({
             "url": url,
             "healthy": healthy,
-            // Deprecated alias.
+            // A deprecated alias of `healthy`.
             "well": healthy,
             "status": status.map(|code| code.as_u16()),
             "detail": detail,
         }))?;
     } else if healthy {
-        let words = if detail.is_empty() { "ok" } else { &detail };
-        output::print(&format!("{words}\n"))?;
+        let line = if detail.is_empty() { "ok" } else { &detail };
+        output::print(&format!("{line}\n"))?;
     } else if let Some(code) = status {
         output::note(&format!("{url} returned {code}: {detail}"));
     } else {
@@ -77,6 +80,7 @@ pub async fn run(args: HealthArgs) -> anyhow::Result<ExitCode> {
              HTTP_PORT its port?"
         ));
     }
+
     Ok(if healthy {
         ExitCode::SUCCESS
     } else {

@@ -110,10 +110,8 @@ impl KeyPasswordArgs {
     /// Opens the data directory of a stopped node read-only.
     pub(crate) fn inspect(&self, dir: &Path) -> anyhow::Result<DataDir> {
         let password = of_keys(self.key_password_file.as_deref())?;
-        Ok(DataDir::inspect(
-            dir,
-            password.as_ref().map(|password| password.as_str()),
-        )?)
+        let password = password.as_ref().map(|password| password.as_str());
+        Ok(DataDir::inspect(dir, password)?)
     }
 }
 
@@ -132,7 +130,7 @@ pub struct DirArgs {
     output: OutputArgs,
 }
 
-/// Runs a command on keys. The secret half is never shown.
+/// Runs a command on keys. The private key is never shown.
 ///
 /// # Errors
 /// When the directory is not in the state that the command needs; the message says what to do.
@@ -145,7 +143,9 @@ pub fn run(args: KeysArgs) -> anyhow::Result<ExitCode> {
                     args.data_dir.display()
                 );
             }
-            // The lock is released when the directory is dropped, before the identity is read.
+
+            // Opening the directory creates the key. Drop the handle at once, to release its lock
+            // before the identity is read.
             drop(args.password.open(&args.data_dir)?);
             show(&args)?;
         }
@@ -153,8 +153,8 @@ pub fn run(args: KeysArgs) -> anyhow::Result<ExitCode> {
             check_data_dir(&args.data_dir)?;
             show(&args)?;
         }
-        KeysCommand::Encrypt(args) => change(&args, KeyFileChange::Encrypt)?,
-        KeysCommand::Decrypt(args) => change(&args, KeyFileChange::Decrypt)?,
+        KeysCommand::Encrypt(args) => change_encryption(&args, KeyFileChange::Encrypt)?,
+        KeysCommand::Decrypt(args) => change_encryption(&args, KeyFileChange::Decrypt)?,
         KeysCommand::Rotate(args) => rotate(&args)?,
     }
     Ok(ExitCode::SUCCESS)
@@ -168,6 +168,7 @@ fn rotate(args: &RotateArgs) -> anyhow::Result<()> {
             args.new_dir.display()
         );
     }
+
     let old = args.password.open(&args.data_dir)?;
     if old.record(CONFLICT_RECORD)?.is_some() {
         bail!(
@@ -175,23 +176,26 @@ fn rotate(args: &RotateArgs) -> anyhow::Result<()> {
             args.data_dir.display()
         );
     }
+
     let new = args.password.open(&args.new_dir)?;
     old.give_genesis(&new)?;
     old.give_chain(&new)?;
     new.mark_stopped()?;
-    let (before, after) = (old.key().public(), new.key().public());
+
+    let old_key = old.key().public();
+    let new_key = new.key().public();
     if args.output.json {
         return output::print_json(&json!({
             "data_dir": args.new_dir,
-            "public_key": after,
+            "public_key": new_key,
             "volume_id": new.volume_id(),
-            "old_public_key": before,
+            "old_public_key": old_key,
         }));
     }
     output::print(&table::facts(&[
         ("Data directory", args.new_dir.display().to_string()),
-        ("Public key", after.to_string()),
-        ("Old key", before.to_string()),
+        ("Public key", new_key.to_string()),
+        ("Old key", old_key.to_string()),
     ]))
 }
 
@@ -202,7 +206,7 @@ enum KeyFileChange {
     Decrypt,
 }
 
-fn change(args: &ChangeArgs, change: KeyFileChange) -> anyhow::Result<()> {
+fn change_encryption(args: &ChangeArgs, change: KeyFileChange) -> anyhow::Result<()> {
     let path = match &args.key_file {
         Some(path) => path.clone(),
         None => {
@@ -211,6 +215,7 @@ fn change(args: &ChangeArgs, change: KeyFileChange) -> anyhow::Result<()> {
         }
     };
     let name = || path.display().to_string();
+
     let text = Zeroizing::new(user_file::read(&path).with_context(name)?);
     match (key_file::is_encrypted(&text), change) {
         (true, KeyFileChange::Encrypt) => bail!(
@@ -220,21 +225,24 @@ fn change(args: &ChangeArgs, change: KeyFileChange) -> anyhow::Result<()> {
         (false, KeyFileChange::Decrypt) => bail!("{}: the key is not encrypted", name()),
         _ => {}
     }
+
     let password = match change {
         KeyFileChange::Encrypt => args.password.new_password(&name())?,
         KeyFileChange::Decrypt => args.password.existing(&name())?,
     };
-    let (old, new) = match change {
+    let (old_password, new_password) = match change {
         KeyFileChange::Encrypt => (None, Some(password.as_str())),
         KeyFileChange::Decrypt => (Some(password.as_str()), None),
     };
+
     let public = if args.key_file.is_some() {
-        let key = key_file::read(&text, old).with_context(name)?;
-        write_atomic(&path, key_file::write(&key, new).as_bytes())?;
+        let key = key_file::read(&text, old_password).with_context(name)?;
+        write_atomic(&path, key_file::write(&key, new_password).as_bytes())?;
         key.public()
     } else {
-        DataDir::change_key_password(&args.data_dir, old, new)?.public_key
+        DataDir::change_key_password(&args.data_dir, old_password, new_password)?.public_key
     };
+
     output::print(&match change {
         KeyFileChange::Encrypt => format!(
             "{}: the key {public} is encrypted now. Name the file with its password in KEY_PASSWORD_FILE, and keep a \
@@ -256,14 +264,14 @@ pub(crate) fn check_data_dir(dir: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Whether a directory holds a node's data; an unreadable directory is an error.
+/// Returns whether a directory holds a node's data. An unreadable directory is an error.
 fn is_data_dir(dir: &Path) -> anyhow::Result<bool> {
     let version = dir.join("version");
     match version.try_exists() {
         Err(error) if error.kind() != ErrorKind::NotADirectory => {
             Err(error).with_context(|| format!("cannot inspect {}", version.display()))
         }
-        there => Ok(there.unwrap_or(false)),
+        exists => Ok(exists.unwrap_or(false)),
     }
 }
 
@@ -276,6 +284,7 @@ fn show(args: &DirArgs) -> anyhow::Result<()> {
         Some(label) => Some(label.clone()),
         None => DataDir::label_in(&args.data_dir)?,
     };
+
     if args.output.json {
         return output::print_json(&json!({
             "data_dir": args.data_dir,
@@ -285,7 +294,8 @@ fn show(args: &DirArgs) -> anyhow::Result<()> {
             "volume_id": volume_id,
         }));
     }
-    let named = label
+
+    let genesis_label = label
         .as_ref()
         .map_or("NODE_ID".to_owned(), ToString::to_string);
     output::print(&table::facts(&[
@@ -299,7 +309,7 @@ fn show(args: &DirArgs) -> anyhow::Result<()> {
         ("Volume id", volume_id.to_string()),
         (
             "For a genesis",
-            format!("--validator {named},{public_key},{volume_id}"),
+            format!("--validator {genesis_label},{public_key},{volume_id}"),
         ),
     ]))
 }

@@ -1,19 +1,21 @@
 //! The user's commands of the `axolotl` program.
 //!
-//! This package is built without optimisation (docs/decisions/0030-build-profiles.md). Commands that compute for long
-//! have packages of their own: `bench` and `genesis`, and the wallet in `client`.
+//! This package is built without optimisation (docs/decisions/0030-build-profiles.md).
+//! Compute-heavy commands have packages of their own: `bench`, `genesis`, and `client` for the
+//! wallet.
 //!
-//! Each command is a struct of arguments and an `async fn run` that returns the exit code. Commands that
-//! query a system use the HTTP interfaces of registry and nodes, so they can do only what any client can.
+//! Each command is a struct of arguments and an `async fn run` that returns the exit code. Commands
+//! that query a system use the HTTP interfaces of the registry and the nodes, so they can do only
+//! what any client can.
 //!
 //! | exit code | means |
 //! |---|---|
-//! | 0 | done; also when the reader of standard output went away |
-//! | 1 | it could not be done, or what was looked at is not healthy |
-//! | 2 | the command line is wrong: a [`Usage`](axolotl_client::output::Usage) fault, or clap's own |
+//! | 0 | success; also when the reader of standard output has closed the pipe |
+//! | 1 | the command failed, or what it checked is not healthy |
+//! | 2 | wrong command line: a [`Usage`](axolotl_client::output::Usage) error, or one from clap |
 //!
-//! Results go to standard output, everything else to standard error. No secret is read from an argument or a
-//! variable, and only `wallet export --private-key` prints one.
+//! Results go to standard output, everything else to standard error. No secret is read from an
+//! argument or an environment variable, and only `wallet export --private-key` prints a secret.
 
 mod abi;
 pub mod approvals;

@@ -1,4 +1,7 @@
-//! The chains on this machine, and how to call each: homes, registries that were started by hand or by systemd, and containers.
+//! The chains on this machine, and how to call each.
+//!
+//! A chain is found by its *home* (the directory in which `axolotl up` keeps it), by a registry
+//! that was started by hand or by systemd, or by its containers.
 
 pub(crate) mod docker;
 pub(crate) mod home;
@@ -25,7 +28,7 @@ use self::{
 };
 pub use self::{launch::Environment, members::gateway_at, site::SiteArgs};
 
-/// User and group of the images.
+/// The user and group ID under which the container images run.
 pub const IMAGE_USER: u32 = 65_532;
 
 /// The state directory of the systemd units.
@@ -34,15 +37,16 @@ pub(crate) const SERVICE_DIRECTORY: &str = "/var/lib/axolotl";
 /// A chain on this machine.
 #[derive(Clone, Debug)]
 pub(crate) struct LocalChain {
-    kind: Kind,
-    /// Where the registry listens, or did last.
+    deployment: Deployment,
+    /// Where the registry listens, or last listened.
     pub(crate) registry: Option<SocketAddr>,
-    /// Where the gateway listens, or did last.
+    /// Where the gateway listens, or last listened.
     pub(crate) gateway: Option<SocketAddr>,
 }
 
+/// How a chain runs on this machine.
 #[derive(Clone, Debug)]
-enum Kind {
+enum Deployment {
     Processes {
         data_dir: PathBuf,
         home: Option<Home>,
@@ -60,72 +64,74 @@ pub(crate) enum Log {
 }
 
 impl LocalChain {
-    /// Lists the chains of which a service runs as a process. Those in containers, which root sees too, have other networks.
+    /// Lists the chains that have a service running as a process outside of containers.
     pub(crate) fn processes() -> Vec<Self> {
+        // Root also sees the processes in containers. Exclude them by their network namespace.
         let network = |pid: &dyn fmt::Display| fs::read_link(format!("/proc/{pid}/ns/net")).ok();
         let mut services = members::all();
         services
             .retain(|member| member.role != Role::Node && network(&member.pid) == network(&"self"));
+
         let mut chains = Vec::<Self>::new();
         for service in &services {
             let home = service
                 .launch
                 .option("--home", HOME_VARIABLE)
-                .and_then(|path| Home::new(Some(path.as_ref())).ok());
-            let chain = match home
-                .filter(|home| home.is_marked() && service.directory.starts_with(home.path()))
-            {
+                .and_then(|path| Home::new(Some(path.as_ref())).ok())
+                .filter(|home| home.is_marked() && service.directory.starts_with(home.path()));
+            let chain = match home {
                 Some(home) => {
-                    let own = services
+                    let services_in_home = services
                         .iter()
                         .filter(|member| member.directory.starts_with(home.path()))
                         .cloned()
                         .collect();
-                    Self::new(home.join("registry"), Some(home), own)
+                    Self::new(home.join("registry"), Some(home), services_in_home)
                 }
                 None if service.role == Role::Registry && service.directory.is_dir() => {
                     Self::new(service.directory.clone(), None, vec![service.clone()])
                 }
                 None => continue,
             };
-            if chains
+
+            let is_listed = chains
                 .iter()
-                .all(|known| known.data_dir() != chain.data_dir())
-            {
+                .any(|listed| listed.data_dir() == chain.data_dir());
+            if !is_listed {
                 chains.push(chain);
             }
         }
         chains
     }
 
-    /// Lists the chains of containers, running or not; with `network`, only that one.
+    /// Lists the chains of containers, running or not. With `network`, lists only the chain on
+    /// that Docker network.
     pub(crate) fn containers(network: Option<&str>) -> anyhow::Result<Vec<Self>> {
-        let all = Containers::all()?
+        Ok(Containers::all()?
             .into_iter()
-            .filter(|chain| network.is_none_or(|name| name == chain.network));
-        Ok(all
+            .filter(|chain| network.is_none_or(|name| name == chain.network))
             .map(|chain| Self {
                 registry: chain.registry,
                 gateway: chain.gateway,
-                kind: Kind::Docker(chain),
+                deployment: Deployment::Docker(chain),
             })
             .collect())
     }
 
-    /// Returns the chain of a home: its processes, or else the containers that were started from it.
+    /// Returns the chain of a home: its processes, or else the containers that were started from
+    /// that home.
     pub(crate) fn in_home(path: Option<&Path>, sources: &Sources) -> anyhow::Result<Self> {
         let home = Home::new(path)?;
         let members = members::of(&home);
+
         if members.is_empty() && home.join("docker").is_dir() {
             let network = Self::network_of(path, sources)?;
-            if let Some(chain) =
-                Self::containers(Some(network.as_deref().unwrap_or(DEFAULT_NETWORK)))
-                    .unwrap_or_default()
-                    .pop()
-            {
+            let network = network.as_deref().unwrap_or(DEFAULT_NETWORK);
+            if let Some(chain) = Self::containers(Some(network)).unwrap_or_default().pop() {
                 return Ok(chain);
             }
         }
+
         Ok(Self::new(home.join("registry"), Some(home), members))
     }
 
@@ -141,6 +147,7 @@ impl LocalChain {
             compose_file: None,
         }
         .recall(&mut sources)?;
+
         Ok(sources
             .get(axolotl_settings::Role::Registry, "DOCKER_NETWORK")
             .map(|network| network.text))
@@ -148,25 +155,30 @@ impl LocalChain {
 
     /// Returns the chain whose registry has this data directory.
     pub(crate) fn in_data_dir(data_dir: &Path) -> Self {
-        let real = |path: &Path| fs::canonicalize(path).ok();
-        let is_it = |chain: &Self| {
-            real(data_dir).is_some() && chain.data_dir().and_then(real) == real(data_dir)
+        let canonical = |path: &Path| fs::canonicalize(path).ok();
+        let has_data_dir = |chain: &Self| {
+            canonical(data_dir).is_some()
+                && chain.data_dir().and_then(canonical) == canonical(data_dir)
         };
+
         Self::processes()
             .into_iter()
-            .find(is_it)
+            .find(has_data_dir)
             .unwrap_or_else(|| Self::new(data_dir.to_owned(), None, Vec::new()))
     }
 
     fn new(data_dir: PathBuf, home: Option<Home>, members: Vec<Member>) -> Self {
         let [registry, gateway] =
             Role::SERVICES.map(|role| members.iter().find(|member| member.role == role));
+
+        // A running service has its own address. For any other, fall back to the port saved in the
+        // home, and for the gateway then to the port in the registry's options.
         let (registry_port, gateway_port) = home
             .as_ref()
             .and_then(Home::description)
             .map(|saved| (saved.registry_port, saved.port))
             .unzip();
-        let announced = || {
+        let announced_gateway_port = || {
             registry?
                 .launch
                 .option("--gateway-port", "GATEWAY_PORT")?
@@ -179,10 +191,11 @@ impl LocalChain {
                 .map(|member| member.address)
                 .or(port.map(|port| (DEFAULT_HOST, port).into()))
         };
+
         Self {
             registry: address(registry, registry_port),
-            gateway: address(gateway, gateway_port.or_else(announced)),
-            kind: Kind::Processes {
+            gateway: address(gateway, gateway_port.or_else(announced_gateway_port)),
+            deployment: Deployment::Processes {
                 data_dir,
                 home,
                 members,
@@ -191,33 +204,38 @@ impl LocalChain {
     }
 
     fn member(&self, role: Role) -> Option<&Member> {
-        match &self.kind {
-            Kind::Processes { members, .. } => members.iter().find(|member| member.role == role),
-            Kind::Docker(_) => None,
+        match &self.deployment {
+            Deployment::Processes { members, .. } => {
+                members.iter().find(|member| member.role == role)
+            }
+            Deployment::Docker(_) => None,
         }
     }
 
-    /// Whether a part of it runs.
+    /// Returns whether any part of the chain is running.
     pub(crate) fn is_running(&self) -> bool {
-        match &self.kind {
-            Kind::Processes { members, .. } => !members.is_empty(),
-            Kind::Docker(chain) => chain.registry.or(chain.gateway).is_some(),
+        match &self.deployment {
+            Deployment::Processes { members, .. } => !members.is_empty(),
+            Deployment::Docker(chain) => chain.registry.or(chain.gateway).is_some(),
         }
     }
 
-    /// Whether it is the chain of containers that has no settings.
+    /// Returns whether the chain runs in containers on the default Docker network.
     pub(crate) fn is_default_network(&self) -> bool {
-        matches!(&self.kind, Kind::Docker(chain) if chain.network == DEFAULT_NETWORK)
+        matches!(&self.deployment, Deployment::Docker(chain) if chain.network == DEFAULT_NETWORK)
     }
 
-    /// Whether `axolotl up` started it with this settings file.
+    /// Returns whether `axolotl up` started the chain with this settings file.
     pub(crate) fn remembers(&self, file: &Path) -> bool {
-        matches!(&self.kind, Kind::Processes { home: Some(home), .. } if site::remembers(home, file))
+        matches!(&self.deployment, Deployment::Processes { home: Some(home), .. } if site::remembers(home, file))
     }
 
-    /// Whether `axolotl up` started it, and without this settings file.
+    /// Returns whether `axolotl up` started the chain, but not with this settings file.
     pub(crate) fn is_of_other_file(&self, file: &Path) -> bool {
-        matches!(&self.kind, Kind::Processes { home: Some(_), .. }) && !self.remembers(file)
+        matches!(
+            &self.deployment,
+            Deployment::Processes { home: Some(_), .. }
+        ) && !self.remembers(file)
     }
 
     /// Returns the file with the admin token, if the registry names one.
@@ -227,16 +245,17 @@ impl LocalChain {
             .path("--admin-token-file", "ADMIN_TOKEN_FILE")
     }
 
-    /// Returns the file with the CAs that the gateway trusts, if it runs as a process and names one.
+    /// Returns the file with the CAs that the gateway trusts, if the gateway runs as a process and
+    /// names such a file.
     pub(crate) fn ca_file(&self) -> Option<PathBuf> {
         self.member(Role::Gateway)?.launch.path("--ca", "CA_FILE")
     }
 
     /// Returns the registry's data directory, unless that is in a container.
     pub(crate) fn data_dir(&self) -> Option<&Path> {
-        match &self.kind {
-            Kind::Processes { data_dir, .. } => Some(data_dir),
-            Kind::Docker(_) => None,
+        match &self.deployment {
+            Deployment::Processes { data_dir, .. } => Some(data_dir),
+            Deployment::Docker(_) => None,
         }
     }
 
@@ -251,24 +270,26 @@ impl LocalChain {
     /// Returns a client with an operator's rights.
     pub(crate) fn operator(&self) -> anyhow::Result<RegistryClient> {
         let stopped = || self.stopped("registry");
-        match &self.kind {
-            Kind::Docker(chain) => docker::running::operator(
+        match &self.deployment {
+            Deployment::Docker(chain) => docker::running::operator(
                 &format!("{}registry", chain.prefix),
                 chain.registry.ok_or_else(stopped)?,
             ),
-            Kind::Processes { data_dir, .. } => match control_socket::find(data_dir) {
+            Deployment::Processes { data_dir, .. } => match control_socket::find(data_dir) {
                 Ok(socket) => RegistryClient::on_socket(socket),
-                // Some file systems have no sockets.
+                // Fall back to the registry's port, since some file systems do not support sockets.
                 Err(_) => client(self.member(Role::Registry).ok_or_else(stopped)?),
             },
         }
     }
 
-    /// Returns a client for reading. It prefers the port that nodes use, so that a status shows when that is dead.
+    /// Returns a client for reading. It prefers the port that nodes use to the control socket, so
+    /// that a status request reveals when that port is dead.
     pub(crate) fn reader(&self) -> anyhow::Result<RegistryClient> {
         match (self.member(Role::Registry), self.registry) {
             (Some(registry), _) if registry.address.port() != 0 => client(registry),
-            // It has crashed, which is for the command to find and report.
+            // The registry has crashed while other parts still run. Return a client anyway, so that
+            // the command detects and reports the crash.
             (None, Some(address)) if self.data_dir().is_some() && self.is_running() => {
                 RegistryClient::new(format!("http://{address}").parse()?, Trust::System, None)
             }
@@ -282,8 +303,9 @@ impl LocalChain {
             .gateway
             .filter(|_| self.is_running())
             .ok_or_else(|| self.stopped("gateway"))?;
-        let (certificate, token) = match &self.kind {
-            Kind::Docker(chain) => {
+
+        let (certificate, token) = match &self.deployment {
+            Deployment::Docker(chain) => {
                 let variables = docker::client::variables(&format!("{}gateway", chain.prefix))?;
                 let file = |name| {
                     variables
@@ -296,7 +318,7 @@ impl LocalChain {
                     file("GATEWAY_TOKEN_FILE").or_else(|| file("RPC_TOKEN_FILE")),
                 )
             }
-            Kind::Processes { .. } => {
+            Deployment::Processes { .. } => {
                 let file = |flag, name| self.member(Role::Gateway)?.launch.path(flag, name);
                 (
                     file("--tls-cert-file", "TLS_CERT_FILE"),
@@ -304,7 +326,12 @@ impl LocalChain {
                 )
             }
         };
-        let scheme = certificate.map_or("http", |_| "https");
+
+        let scheme = if certificate.is_some() {
+            "https"
+        } else {
+            "http"
+        };
         Ok((
             format!("{scheme}://{address}"),
             token.filter(|file| file.is_file()),
@@ -313,46 +340,50 @@ impl LocalChain {
 
     /// Returns the log of `registry`, `gateway`, `supervisor` or a node, if it is on this machine.
     pub(crate) fn log(&self, name: &str) -> Option<Log> {
-        let (data_dir, home) = match &self.kind {
-            Kind::Docker(chain) => {
+        let (data_dir, home) = match &self.deployment {
+            Deployment::Docker(chain) => {
                 return Some(Log::Container {
                     name: format!("{}{name}", chain.prefix),
                 });
             }
-            Kind::Processes { data_dir, home, .. } => (data_dir, home.as_ref()),
+            Deployment::Processes { data_dir, home, .. } => (data_dir, home.as_ref()),
         };
-        if data_dir.starts_with(SERVICE_DIRECTORY)
-            && Role::SERVICES.iter().any(|role| role.to_string() == name)
-        {
+
+        let is_systemd_unit = data_dir.starts_with(SERVICE_DIRECTORY)
+            && Role::SERVICES.iter().any(|role| role.to_string() == name);
+        if is_systemd_unit {
             return Some(Log::Unit {
                 name: format!("axolotl-{name}"),
             });
         }
-        let nodes = self
+
+        let nodes_dir = self
             .member(Role::Registry)
-            .and_then(|registry| registry.launch.path("--nodes-dir", "NODES_DIR"));
-        let nodes =
-            nodes.unwrap_or_else(|| home.map_or(data_dir.as_path(), Home::path).join("nodes"));
-        let of_service = home.map(|home| home.join(&format!("{name}.log")));
-        of_service
+            .and_then(|registry| registry.launch.path("--nodes-dir", "NODES_DIR"))
+            .unwrap_or_else(|| home.map_or(data_dir.as_path(), Home::path).join("nodes"));
+        let service_log = home.map(|home| home.join(&format!("{name}.log")));
+        let node_log = nodes_dir.join(name).join("log/node.log");
+        service_log
             .into_iter()
-            .chain([nodes.join(name).join("log/node.log")])
+            .chain([node_log])
             .find(|file| file.is_file())
             .map(Log::File)
     }
 }
 
-/// Shows what selects the chain on a command line.
+/// Shows the command-line options that select the chain.
 impl fmt::Display for LocalChain {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.kind {
-            Kind::Processes {
+        match &self.deployment {
+            Deployment::Processes {
                 home: Some(home), ..
             } => write!(f, "--home {}", home.quoted()),
-            Kind::Processes { data_dir, .. } => {
+            Deployment::Processes { data_dir, .. } => {
                 write!(f, "--data-dir {}", quoted(&data_dir.to_string_lossy()))
             }
-            Kind::Docker(chain) => write!(f, "--docker, with DOCKER_NETWORK={}", chain.network),
+            Deployment::Docker(chain) => {
+                write!(f, "--docker, with DOCKER_NETWORK={}", chain.network)
+            }
         }
     }
 }
@@ -367,13 +398,11 @@ pub(crate) fn client(registry: &Member) -> anyhow::Result<RegistryClient> {
         .is_file()
         .then(|| read_token("the admin token", &file))
         .transpose()?;
-    RegistryClient::new(
-        format!("http://{}", registry.address)
-            .parse()
-            .context("the registry's address")?,
-        Trust::System,
-        token,
-    )
+
+    let url = format!("http://{}", registry.address)
+        .parse()
+        .context("the registry's address")?;
+    RegistryClient::new(url, Trust::System, token)
 }
 
 /// Sends a registry a command without parameters.
@@ -388,15 +417,16 @@ pub(crate) async fn command(registry: &Member, path: &str) -> anyhow::Result<()>
 pub(crate) fn unsupervised_home(
     status: &axolotl_common::registry_api::StatusResponse,
 ) -> Option<String> {
-    let registries = members::all()
+    let home = members::all()
         .into_iter()
-        .filter(|member| member.role == Role::Registry);
-    let paths =
-        registries.filter_map(|registry| registry.launch.option("--home", members::HOME_VARIABLE));
-    let mut homes = paths.filter_map(|path| Home::new(Some(path.as_ref())).ok());
-    let home = homes.find(|home| {
-        home.genesis()
-            .is_some_and(|genesis| Some(genesis.hash()) == status.genesis_hash)
-    })?;
-    (home.is_marked() && members::find(&home, Role::Supervisor).is_none()).then(|| home.quoted())
+        .filter(|member| member.role == Role::Registry)
+        .filter_map(|registry| registry.launch.option("--home", HOME_VARIABLE))
+        .filter_map(|path| Home::new(Some(path.as_ref())).ok())
+        .find(|home| {
+            home.genesis()
+                .is_some_and(|genesis| Some(genesis.hash()) == status.genesis_hash)
+        })?;
+
+    let is_unsupervised = home.is_marked() && members::find(&home, Role::Supervisor).is_none();
+    is_unsupervised.then(|| home.quoted())
 }

@@ -1,4 +1,5 @@
-//! The one way in which a command finds its chain (decision 54), and the clients for what it has found.
+//! Finds the chain that a command is about, and creates clients for it. Every command uses the same
+//! search (decision 54).
 
 mod search;
 
@@ -25,7 +26,7 @@ pub(crate) use self::search::PLAYBOOK_SITE;
 use self::search::Search;
 use crate::local::LocalChain;
 
-/// The refusal of flags that may name different chains.
+/// The error message for a combination of flags that may name different chains.
 pub(crate) const NAMED_TWICE: &str =
     "name the chain once: by its URL, or with --home, --docker or --data-dir";
 
@@ -47,11 +48,11 @@ pub struct ChainArgs {
 pub(crate) enum Purpose {
     /// JSON-RPC; by default at port 8545.
     Rpc,
-    /// To read from the registry; by default at port 9090.
+    /// Read access to the registry; by default at port 9090.
     Read,
-    /// An operator's rights; by default in the user's home.
+    /// An operator's rights; by default for the chain in the user's home.
     Backup,
-    /// An operator's rights; by default in `./registry-data`.
+    /// An operator's rights; by default for the registry in `./registry-data`.
     Operate,
 }
 
@@ -64,7 +65,7 @@ impl Purpose {
         if self == Self::Rpc { 8545 } else { 9090 }
     }
 
-    /// Orders two things of registry and gateway: the one that the command calls comes first.
+    /// Orders a pair of values so that the value of the service that the command calls comes first.
     fn order<T>(self, registry: T, gateway: T) -> [T; 2] {
         if self == Self::Rpc {
             [gateway, registry]
@@ -73,6 +74,7 @@ impl Purpose {
         }
     }
 
+    /// Returns the port of the service that the command calls, and then the other service's port.
     fn ports(self, chain: &LocalChain) -> [Option<u16>; 2] {
         self.order(chain.registry, chain.gateway)
             .map(|address| Some(address?.port()))
@@ -82,10 +84,9 @@ impl Purpose {
 /// A chain that was found.
 #[derive(Debug)]
 pub(crate) enum Target {
-    /// Only its URL is known, or those of its registry's replicas.
-    Url {
-        url: String,
-    },
+    /// A chain that is known only by a URL, or by the URLs of its registry's replicas.
+    Url { url: String },
+    /// A chain on this machine.
     Local(Box<LocalChain>),
 }
 
@@ -108,7 +109,7 @@ impl std::fmt::Display for Target {
 }
 
 impl ChainArgs {
-    /// Returns the arguments of a command that lacks some of these flags.
+    /// Builds the arguments from the settings, for a command that lacks some of these flags.
     pub(crate) fn of_settings(sources: &Sources) -> Self {
         let path = |name| {
             sources
@@ -123,26 +124,27 @@ impl ChainArgs {
         args
     }
 
+    /// Finds the chain: in `--data-dir` if that is given, and otherwise by a search.
     pub(crate) fn find(&self, sources: &Sources, purpose: Purpose) -> anyhow::Result<Target> {
-        match &self.data_dir {
-            Some(_)
-                if purpose != Purpose::Backup
-                    && (is_flag(sources, "AXOLOTL_HOME")
-                        || is_flag(sources, "AXOLOTL_REGISTRY")) =>
-            {
-                bail!(Usage(NAMED_TWICE.to_owned()))
-            }
-            Some(directory) => Ok(LocalChain::in_data_dir(directory).into()),
-            None => Search {
+        let Some(directory) = &self.data_dir else {
+            let search = Search {
                 sources,
                 local: &self.registry.local,
                 purpose,
-            }
-            .run(),
+            };
+            return search.run();
+        };
+
+        let is_named_twice = purpose != Purpose::Backup
+            && (is_flag(sources, "AXOLOTL_HOME") || is_flag(sources, "AXOLOTL_REGISTRY"));
+        if is_named_twice {
+            bail!(Usage(NAMED_TWICE.to_owned()));
         }
+        Ok(LocalChain::in_data_dir(directory).into())
     }
 
-    /// Returns the gateway of a settings file that names nothing else, as that of a member's site does.
+    /// Returns the gateway's URL if the settings file names only a gateway, as the file of a
+    /// consortium member's site does.
     pub(crate) fn lone_gateway(&self, sources: &Sources) -> Option<String> {
         let search = Search {
             sources,
@@ -152,7 +154,7 @@ impl ChainArgs {
         search.lone_gateway()
     }
 
-    /// Returns a client with an operator's rights.
+    /// Returns a registry client with an operator's rights.
     pub(crate) fn operator(&self, target: &Target) -> anyhow::Result<RegistryClient> {
         match (target, &self.admin_token_file) {
             (Target::Local(chain), _) => chain.operator(),
@@ -166,36 +168,36 @@ impl ChainArgs {
         }
     }
 
-    /// Returns a client for reading.
+    /// Returns a registry client for reading.
     pub(crate) fn reader(
         &self,
         target: &Target,
         sources: &Sources,
     ) -> anyhow::Result<RegistryClient> {
+        let has_read_token_file = || {
+            self.registry
+                .read_token_file
+                .as_ref()
+                .is_some_and(|file| file.exists())
+        };
         let url = match target {
             Target::Local(chain) => match chain.registry.filter(|_| chain.is_running()) {
-                Some(address)
-                    if self
-                        .registry
-                        .read_token_file
-                        .as_ref()
-                        .is_some_and(|file| file.exists()) =>
-                {
-                    &format!("http://{address}")
-                }
+                Some(address) if has_read_token_file() => &format!("http://{address}"),
                 _ => return chain.reader(),
             },
             Target::Url { url } => url,
         };
-        // The admin token of one chain, in a variable or a file, is not for a URL that is typed beside it.
+
+        // An admin token from a variable or the settings file belongs to one chain. Do not send it
+        // to a URL from the command line, which may be another chain's.
         let is_flag = |name| is_flag(sources, name);
-        let is_meant = self.registry.read_token_file.is_none()
+        let may_use_configured_token = self.registry.read_token_file.is_none()
             && !is_flag("AXOLOTL_REGISTRY")
             && !is_flag("REGISTRY_URL");
-        let admin = |file: &PathBuf| read_token("--admin-token-file", file);
+        let read_admin_token = |file: &PathBuf| read_token("--admin-token-file", file);
         let token = match &self.admin_token_file {
-            Some(file) if is_flag("ADMIN_TOKEN_FILE") => Some(admin(file)?),
-            Some(file) if is_meant => admin(file).ok(),
+            Some(file) if is_flag("ADMIN_TOKEN_FILE") => Some(read_admin_token(file)?),
+            Some(file) if may_use_configured_token => read_admin_token(file).ok(),
             _ => None,
         };
         self.registry.client(url, token)
@@ -217,36 +219,37 @@ pub fn registry(args: &RegistryArgs, sources: &Sources) -> anyhow::Result<Regist
 /// Returns a client of the chain's JSON-RPC.
 pub(crate) fn rpc(args: &RpcArgs, sources: &Sources) -> anyhow::Result<JsonRpc> {
     check_url("--rpc", &args.endpoint.rpc)?;
-    rpc_at(
-        &Search {
-            sources,
-            local: &args.local,
-            purpose: Purpose::Rpc,
-        }
-        .run()?,
-        &args.endpoint,
+
+    let search = Search {
         sources,
-    )
+        local: &args.local,
+        purpose: Purpose::Rpc,
+    };
+    let target = search.run()?;
+    rpc_at(&target, &args.endpoint, sources)
 }
 
-/// As [`rpc`], for a chain that was found.
+/// Returns a JSON-RPC client of a chain that was already found.
 pub(crate) fn rpc_at(
     target: &Target,
     args: &EndpointArgs,
     sources: &Sources,
 ) -> anyhow::Result<JsonRpc> {
-    let (url, own_token) = match target {
+    let (url, chain_token_file) = match target {
         Target::Url { url } => (url.clone(), None),
         Target::Local(chain) => chain.endpoint()?,
     };
-    // In a chain's settings file, RPC_TOKEN_FILE is the nodes' token, and the gateway may have another.
-    let is_given = sources
+
+    // Only a flag or variable overrides the local chain's token. In a chain's settings file,
+    // RPC_TOKEN_FILE is the nodes' token, and the gateway may have another.
+    let is_token_overridden = sources
         .get(Role::Client, "RPC_TOKEN_FILE")
         .is_some_and(|value| !is_in_file(&value));
-    let token = match own_token {
-        Some(file) if !is_given => read_client_token(&file).ok(),
+    let token = match chain_token_file {
+        Some(file) if !is_token_overridden => read_client_token(&file).ok(),
         _ => args.token.read()?,
     };
+
     rpc_client(
         &url,
         rpc_trust(target, sources),
@@ -255,8 +258,8 @@ pub(crate) fn rpc_at(
     )
 }
 
-/// Returns the CAs for JSON-RPC. `CA_FILE` adds to the system's and may be unusable here, since it is often the registry's alone.
-/// It defaults to that of a local chain.
+/// Returns the CAs to trust for JSON-RPC: the system's, plus `CA_FILE` or else a local chain's CA.
+/// An unusable file is ignored, because `CA_FILE` is often meant only for the registry.
 pub(crate) fn rpc_trust(target: &Target, sources: &Sources) -> Trust {
     sources
         .get(Role::Client, "CA_FILE")
@@ -270,7 +273,7 @@ pub(crate) fn rpc_trust(target: &Target, sources: &Sources) -> Trust {
         .map_or(Trust::System, Trust::with_system)
 }
 
-/// Whether a setting was given as a flag.
+/// Returns whether a setting was given as a flag.
 pub(crate) fn is_flag(sources: &Sources, name: &str) -> bool {
     sources
         .get(Role::Client, name)

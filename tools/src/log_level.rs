@@ -13,8 +13,8 @@ use clap::Args;
 
 use crate::locate::{ChainArgs, Purpose, Target};
 
-/// Time for the answer.
-const TIMEOUT: Duration = Duration::from_secs(5);
+/// How long to wait for the process to respond.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Arguments of `axolotl log-level`.
 #[derive(Args, Clone, Debug)]
@@ -33,9 +33,12 @@ pub struct LogLevelArgs {
 /// When no process answers there, or it refuses the filter.
 pub async fn run(args: LogLevelArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
     let mut data_dir = args.data_dir;
-    if sources
+    let is_default_dir = sources
         .get(axolotl_settings::Role::Client, "DATA_DIR")
-        .is_none()
+        .is_none();
+
+    // If the default directory does not exist, use the registry of this machine's chain.
+    if is_default_dir
         && !data_dir.exists()
         && let Target::Local(chain) =
             ChainArgs::of_settings(sources).find(sources, Purpose::Operate)?
@@ -43,6 +46,7 @@ pub async fn run(args: LogLevelArgs, sources: &Sources) -> anyhow::Result<ExitCo
     {
         found.clone_into(&mut data_dir);
     }
+
     let directory = data_dir.display();
     let socket = match control_socket::find(&data_dir) {
         Ok(socket) => socket,
@@ -56,16 +60,21 @@ pub async fn run(args: LogLevelArgs, sources: &Sources) -> anyhow::Result<ExitCo
         }
         Err(error) => return Err(error).with_context(|| directory.to_string()),
     };
+
     let http = builder()
         .unix_socket(socket.path())
-        .timeout(TIMEOUT)
+        .timeout(RESPONSE_TIMEOUT)
         .build()?;
-    let put = http.put(format!("http://localhost{LOG_LEVEL}"));
-    let answer = put.body(args.filter.clone()).send().await;
-    let answer = answer.context("the process did not respond in time")?;
-    if !answer.status().is_success() {
-        bail!("{:?}: {}", args.filter, answer.text().await?);
+    let response = http
+        .put(format!("http://localhost{LOG_LEVEL}"))
+        .body(args.filter.clone())
+        .send()
+        .await
+        .context("the process did not respond in time")?;
+    if !response.status().is_success() {
+        bail!("{:?}: {}", args.filter, response.text().await?);
     }
+
     output::note(&format!("logs {} until the next start", args.filter));
     Ok(ExitCode::SUCCESS)
 }

@@ -23,11 +23,12 @@ use crate::{
     locate::{ChainArgs, Purpose, Target},
 };
 
-/// The stream of events has no end. After the newest decision and this much silence, the stored ones count as read.
+/// The event stream does not mark the end of the stored events. They count as read once the newest
+/// decision has arrived and the stream has been silent for this long.
 const BACKLOG_TIMEOUT: Duration = Duration::from_secs(1);
-/// A registry sends keep-alives far more often.
+/// A registry that is silent for this long counts as gone. It sends keep-alives far more often.
 const STREAM_TIMEOUT: Duration = Duration::from_secs(60);
-/// Longest line of that stream; an event takes a few hundred bytes.
+/// The longest accepted line of the event stream. An event takes a few hundred bytes.
 const MAX_LINE_BYTES: usize = 1 << 20;
 
 /// Arguments of `axolotl logs`.
@@ -70,15 +71,16 @@ pub async fn run(args: LogsArgs, sources: &Sources) -> anyhow::Result<ExitCode> 
     if let Target::Local(chain) = &target
         && let Some(log) = chain.log(args.node.as_str())
     {
-        local(&args, log)?;
+        print_local_log(&args, log)?;
     } else {
-        events(&args, &args.chain.reader(&target, sources)?).await?;
+        print_registry_events(&args, &args.chain.reader(&target, sources)?).await?;
     }
     Ok(ExitCode::SUCCESS)
 }
 
-fn local(args: &LogsArgs, log: Log) -> anyhow::Result<()> {
-    let (program, options, follow, name) = match log {
+/// Prints a log of this machine by running `tail`, `docker logs` or `journalctl`.
+fn print_local_log(args: &LogsArgs, log: Log) -> anyhow::Result<()> {
+    let (program, options, follow_flag, name) = match log {
         Log::File(path) => ("tail", &["-n"][..], "-F", path.into_os_string()),
         Log::Container { name } => ("docker", &["logs", "--tail"][..], "-f", name.into()),
         Log::Unit { name } => (
@@ -92,20 +94,25 @@ fn local(args: &LogsArgs, log: Log) -> anyhow::Result<()> {
     command
         .args(options)
         .arg(args.tail.to_string())
-        .args(args.follow.then_some(follow))
+        .args(args.follow.then_some(follow_flag))
         .arg(name)
         .stdin(Stdio::null());
-    // Docker replays a container's log on standard error.
+
+    // Merge standard error into the output, because Docker replays a container's log there. Plain
+    // text needs no conversion, so the program replaces this process; `exec` returns only on error.
     if !args.json {
         return Err(command.stderr(io::stdout()).exec()).context(program);
     }
+
     let (reader, writer) = io::pipe()?;
     let mut child = command
         .stderr(writer.try_clone()?)
         .stdout(writer)
         .spawn()
         .context(program)?;
+    // `command` holds the pipe's write ends. Close them, or the reader would never see the end.
     drop(command);
+
     let printed = BufReader::new(reader)
         .split(b'\n')
         .try_for_each(|line| args.print(&String::from_utf8_lossy(&line?)));
@@ -118,10 +125,11 @@ fn local(args: &LogsArgs, log: Log) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn events(args: &LogsArgs, registry: &RegistryClient) -> anyhow::Result<()> {
+/// Prints the registry's events about a node, or all events if the registry's log was requested.
+async fn print_registry_events(args: &LogsArgs, registry: &RegistryClient) -> anyhow::Result<()> {
     let node = Some(&args.node).filter(|name| name.as_str() != "registry");
     let status = registry.status().await?;
-    let known = status
+    let newest_decision_id = status
         .recent_decisions
         .first()
         .map_or(0, |newest| newest.id);
@@ -131,29 +139,37 @@ async fn events(args: &LogsArgs, registry: &RegistryClient) -> anyhow::Result<()
     };
 
     let is_wanted = |event: &Event| node.is_none() || event.node.as_ref() == node;
-    let mut is_known = node.is_none_or(|label| status.nodes.contains_key(label));
-    let (mut backlog, mut silence) = (VecDeque::new(), STREAM_TIMEOUT);
-    while let Some(event) = stream.next(silence).await? {
-        if event.id >= known {
-            silence = BACKLOG_TIMEOUT;
+    let mut is_known_node = node.is_none_or(|label| status.nodes.contains_key(label));
+
+    // Read the stored events, and keep the last `args.tail` of the wanted ones.
+    let mut backlog = VecDeque::new();
+    let mut max_silence = STREAM_TIMEOUT;
+    while let Some(event) = stream.next(max_silence).await? {
+        if event.id >= newest_decision_id {
+            max_silence = BACKLOG_TIMEOUT;
         }
-        is_known |= is_wanted(&event);
-        backlog.extend(Some(event).filter(is_wanted));
+        if is_wanted(&event) {
+            is_known_node = true;
+            backlog.push_back(event);
+        }
         backlog.drain(..backlog.len().saturating_sub(args.tail));
     }
+
     let name = &args.node;
     ensure!(
-        is_known,
+        is_known_node,
         "{name} has no log on this machine, and is not a node; `axolotl nodes` lists them"
     );
     output::note(&format!(
         "The log of {name} is not available here; these are the registry's events."
     ));
+
     let print = |event: &Event| args.print(&format!("{} {}", event.time, event.message));
     backlog.iter().try_for_each(print)?;
     if !args.follow {
         return Ok(());
     }
+
     while let Some(event) = stream.next(STREAM_TIMEOUT).await? {
         if is_wanted(&event) {
             print(&event)?;
@@ -169,8 +185,8 @@ struct EventStream {
 }
 
 impl EventStream {
-    /// Returns the next event; `None` after this much silence.
-    async fn next(&mut self, silence: Duration) -> anyhow::Result<Option<Event>> {
+    /// Returns the next event, or `None` if nothing arrives for `max_silence`.
+    async fn next(&mut self, max_silence: Duration) -> anyhow::Result<Option<Event>> {
         loop {
             while let Some(end) = self.buffer.iter().position(|byte| *byte == b'\n') {
                 let line: Vec<u8> = self.buffer.drain(..=end).collect();
@@ -180,11 +196,12 @@ impl EventStream {
                     ));
                 }
             }
+
             ensure!(
                 self.buffer.len() <= MAX_LINE_BYTES,
                 "the server sends no events; check --registry"
             );
-            let Ok(chunk) = timeout(silence, self.response.chunk()).await else {
+            let Ok(chunk) = timeout(max_silence, self.response.chunk()).await else {
                 return Ok(None);
             };
             self.buffer

@@ -59,6 +59,7 @@ pub(super) async fn view(node: &JsonRpc) -> anyhow::Result<(NodeSelfStatus, Memb
         .map_err(advise)?;
     let status = serde_json::from_value(status)
         .with_context(|| format!("cannot parse the status of {}", node.name()))?;
+
     let membership = node
         .call("axolotl_getMembership", json!([]))
         .await
@@ -76,15 +77,17 @@ pub async fn run(args: NodesArgs, sources: &Sources) -> anyhow::Result<ExitCode>
     if let Some(command) = args.command {
         return command.run(sources).await;
     }
+
     check_url("--rpc", &args.rpc.rpc)?;
     let target = args.chain.find(sources, Purpose::Read)?;
-    let asked = match (args.chain.reader(&target, sources), &target) {
+    // A local chain whose registry is stopped is no error yet: a node may still answer.
+    let registry_status = match (args.chain.reader(&target, sources), &target) {
         (Err(stopped), Target::Local(_)) => Err(stopped),
         (registry, _) => registry?.status().await,
     };
     let colours = args.colour.on();
 
-    let away = match asked {
+    let registry_error = match registry_status {
         Ok(status) => {
             let nodes = status::in_order(&status);
             if args.output.json {
@@ -99,6 +102,8 @@ pub async fn run(args: NodesArgs, sources: &Sources) -> anyhow::Result<ExitCode>
         }
         Err(error) => error,
     };
+
+    // Without a registry, show what one node sees.
     let node = match &target {
         Target::Local(chain)
             if chain.gateway.is_some()
@@ -110,15 +115,15 @@ pub async fn run(args: NodesArgs, sources: &Sources) -> anyhow::Result<ExitCode>
         }
         _ => locate::rpc_at(&args.chain.find(sources, Purpose::Rpc)?, &args.rpc, sources),
     };
-    let node = node.with_context(|| format!("{away:#}\nNo node is reachable either"))?;
-    let (own, membership) = view(&node)
-        .await
-        .with_context(|| format!("{away:#}\nNo node is reachable either"))?;
+    let nothing_reachable = || format!("{registry_error:#}\nNo node is reachable either");
+    let node = node.with_context(nothing_reachable)?;
+    let (node_status, membership) = view(&node).await.with_context(nothing_reachable)?;
     output::note(&format!(
         "No registry is reachable at {target}; this is what the node at {} sees.",
         node.name()
     ));
-    let rows = seen_by(&own, &membership);
+
+    let rows = seen_by(&node_status, &membership);
     if args.output.json {
         let nodes: Vec<Value> = rows
             .iter()
@@ -126,14 +131,15 @@ pub async fn run(args: NodesArgs, sources: &Sources) -> anyhow::Result<ExitCode>
                 json!({
                     "id": label, "peer_id": key.peer_id(), "state": state,
                     "role": if is_member(&membership, key) { Some("validator") } else { None },
-                    "height": (*key == own.public_key).then_some(own.height),
-                    "rpc_url": (*key == own.public_key).then(|| node.url()),
+                    "height": (*key == node_status.public_key).then_some(node_status.height),
+                    "rpc_url": (*key == node_status.public_key).then(|| node.url()),
                 })
             })
             .collect();
         output::print_json(&json!({ "source": "node", "nodes": nodes }))?;
         return Ok(ExitCode::SUCCESS);
     }
+
     let cells: Vec<[Cell; 4]> = rows
         .iter()
         .map(|(label, key, state)| {
@@ -169,27 +175,35 @@ fn is_member(membership: &Membership, key: &PublicKey) -> bool {
         .any(|member| member.public_key == *key)
 }
 
-/// Lists the validators in their order, then the other nodes to which this one is connected.
+/// Returns the label, key and state of each node that the reporting node knows: the validators in
+/// their order, then its other peers, and itself if it is no validator.
 fn seen_by(
-    own: &NodeSelfStatus,
+    node_status: &NodeSelfStatus,
     membership: &Membership,
 ) -> Vec<(Option<String>, PublicKey, &'static str)> {
     let state = |key: &PublicKey| {
-        if *key == own.public_key {
+        if *key == node_status.public_key {
             "itself"
-        } else if own.reachable_peers.contains(key) {
+        } else if node_status.reachable_peers.contains(key) {
             "reachable"
         } else {
             "unreachable"
         }
     };
+
     let members = membership.validators.iter().map(|member| {
         let label = Some(member.node_id.to_string());
         (label, member.public_key, state(&member.public_key))
     });
-    let others = own.reachable_peers.iter().chain([&own.public_key]);
+    let others = node_status
+        .reachable_peers
+        .iter()
+        .chain([&node_status.public_key]);
     let others = others.filter(|key| !is_member(membership, key)).map(|key| {
-        let label = own.node_id.as_ref().filter(|_| *key == own.public_key);
+        let label = node_status
+            .node_id
+            .as_ref()
+            .filter(|_| *key == node_status.public_key);
         (label.map(ToString::to_string), *key, state(key))
     });
     members.chain(others).collect()

@@ -1,7 +1,8 @@
-//! An operator's daily commands. Each has the registry take a decision, and then watches the status until that is in force.
+//! An operator's daily commands. Each asks the registry for a decision, and then polls the status
+//! until the decision is in force.
 //!
-//! Their arguments are generic over the flags that name the chain, so that the older spellings under `axolotl registry` share
-//! declarations and requests with them.
+//! The argument types are generic over the flags that name the chain, so that the older spellings
+//! under `axolotl registry` can share their declarations and requests.
 
 pub mod maintenance;
 pub mod nodes;
@@ -33,9 +34,9 @@ use tokio::time::{Instant, sleep};
 use crate::locate::{ChainArgs, Purpose, Target};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// A node that lacks a change for this long has failed, or is cut off.
-const SPREAD_TIMEOUT: Duration = Duration::from_secs(15);
-/// Least time between two lines of progress, whose figures may change with each poll.
+/// How long a change may take to reach every node. A slower node has failed, or is cut off.
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(15);
+/// The minimum time between two lines of progress, whose figures may change with each poll.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Flags of a command that shows something.
@@ -72,7 +73,7 @@ pub struct VerbArgs {
     yes: bool,
 }
 
-/// How far a change is.
+/// How far a change has progressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 enum Stage {
@@ -82,7 +83,7 @@ enum Stage {
     Failed,
 }
 
-/// A stage, with what the status says about it.
+/// The stage of a change, with an explanation for the operator.
 struct Progress {
     stage: Stage,
     detail: String,
@@ -113,18 +114,19 @@ impl Progress {
 
 /// Waits until every node has the latest change, since the next command may ask any of them.
 async fn await_nodes(registry: &RegistryClient, mut status: StatusResponse) -> StatusResponse {
-    let deadline = Instant::now() + SPREAD_TIMEOUT;
+    let deadline = Instant::now() + PROPAGATION_TIMEOUT;
     while !status.healing_readiness.nodes_behind_on_epoch.is_empty() && Instant::now() < deadline {
         sleep(POLL_INTERVAL).await;
         status = registry.status().await.unwrap_or(status);
     }
+
     for node in &status.healing_readiness.nodes_behind_on_epoch {
         output::note(&format!("warning: {node} has not reported the change yet"));
     }
     status
 }
 
-/// A change of a chain that was found.
+/// A command that changes a chain, with the chain and an operator's client of its registry.
 struct Operation<'a> {
     args: &'a VerbArgs,
     target: Target,
@@ -141,7 +143,7 @@ impl<'a> Operation<'a> {
         })
     }
 
-    /// Says what cannot be undone, and asks unless `--yes` was given.
+    /// Prints an irreversible consequence, and asks for confirmation unless `--yes` was given.
     fn confirm(&self, consequence: &str) -> anyhow::Result<()> {
         output::note(&format!("{consequence}\nChain: {}", self.target));
         if self.args.yes {
@@ -160,6 +162,7 @@ impl<'a> Operation<'a> {
         if !is_json {
             output::print(&messages(decisions))?;
         }
+
         let Progress { stage, detail } = if self.args.no_wait {
             Progress {
                 stage: Stage::Accepted,
@@ -168,6 +171,7 @@ impl<'a> Operation<'a> {
         } else {
             self.watch(progress).await
         };
+
         if is_json {
             print_result(stage, &detail, decisions)?;
         }
@@ -184,52 +188,60 @@ impl<'a> Operation<'a> {
         Ok(ExitCode::SUCCESS)
     }
 
-    /// Polls until the change has ended or the time is up. A restart or failover of the registry does not end the wait.
+    /// Polls until the change is done or has failed, or the time is up. A restart or failover of
+    /// the registry does not end the wait.
     async fn watch(&self, progress: impl Fn(&StatusResponse) -> Progress) -> Progress {
-        let started = Instant::now();
-        let (mut shown, mut due) = (String::new(), started);
+        let started_at = Instant::now();
+        let mut last_printed_line = String::new();
+        let mut next_print_at = started_at;
+
         loop {
             let line = match self.registry.status().await {
-                Ok(status) => match progress(&status) {
-                    Progress {
-                        stage: Stage::Pending,
-                        detail: line,
-                    } => match status
-                        .healing_readiness
-                        .healing_blocked_by
-                        .first()
-                        .or(status.planned_work.first())
-                    {
-                        Some(step) => format!("{line}; {}", step.message),
-                        None => line,
-                    },
-                    end if end.stage == Stage::Done => {
-                        await_nodes(&self.registry, status).await;
-                        return end;
+                Ok(status) => {
+                    let current = progress(&status);
+                    match current.stage {
+                        Stage::Pending => with_blocker_or_next_step(current.detail, &status),
+                        Stage::Done => {
+                            await_nodes(&self.registry, status).await;
+                            return current;
+                        }
+                        Stage::Accepted | Stage::Failed => return current,
                     }
-                    end => return end,
-                },
-                Err(error)
-                    if error
-                        .downcast_ref::<RegistryRefusal>()
-                        .is_some_and(|refusal| {
-                            refusal.code == reqwest::StatusCode::UNAUTHORIZED
-                        }) =>
-                {
+                }
+                // Waiting does not help if the registry rejects the token.
+                Err(error) if is_unauthorized(&error) => {
                     return Progress::pending(error.to_string());
                 }
                 Err(error) => error.to_string().lines().take(1).collect(),
             };
-            if started.elapsed() >= self.args.timeout {
+
+            if started_at.elapsed() >= self.args.timeout {
                 return Progress::pending(line);
             }
-            if line != shown && Instant::now() >= due {
+
+            if line != last_printed_line && Instant::now() >= next_print_at {
                 output::note(&format!("  {line}"));
-                (shown, due) = (line, Instant::now() + PROGRESS_INTERVAL);
+                last_printed_line = line;
+                next_print_at = Instant::now() + PROGRESS_INTERVAL;
             }
             sleep(POLL_INTERVAL).await;
         }
     }
+}
+
+/// Appends to a line of progress what blocks the registry, or else the next step that it plans.
+fn with_blocker_or_next_step(line: String, status: &StatusResponse) -> String {
+    let blocker = status.healing_readiness.healing_blocked_by.first();
+    match blocker.or(status.planned_work.first()) {
+        Some(step) => format!("{line}; {}", step.message),
+        None => line,
+    }
+}
+
+fn is_unauthorized(error: &anyhow::Error) -> bool {
+    error
+        .downcast_ref::<RegistryRefusal>()
+        .is_some_and(|refusal| refusal.code == reqwest::StatusCode::UNAUTHORIZED)
 }
 
 /// Prints the document of `--json`.
@@ -238,12 +250,14 @@ fn print_result(stage: Stage, detail: &str, decisions: &[Notice]) -> anyhow::Res
     Ok(())
 }
 
-/// Asks for a yes on the terminal. Without a terminal, the error names the flag that stands for it.
+/// Asks for confirmation on the terminal. Without a terminal, fails and names the `flag` that
+/// confirms instead.
 pub(crate) fn ask(question: &str, flag: &str) -> anyhow::Result<()> {
     ensure!(
         io::stdin().is_terminal(),
         Usage(format!("nothing was changed; confirm with {flag}"))
     );
+
     write!(io::stderr(), "{question} [y/N] ")?;
     let mut answer = String::new();
     io::stdin().read_line(&mut answer)?;

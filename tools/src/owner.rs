@@ -220,53 +220,14 @@ pub async fn run(args: OwnerArgs, sources: &Sources) -> anyhow::Result<ExitCode>
         OwnerCommand::NewKey(args) => {
             new_key(&args, |key| vec![("Owner key", key.to_string())])?;
         }
-        OwnerCommand::Endorse(args) => {
-            let Approver { spec, key } = args.signer.read()?;
-            let (node, volume) = (args.node.public_key, args.node.volume_id);
-            let signature = key
-                .sign(&Endorsement::signed_bytes(&spec.chain, &node, &volume))
-                .await?;
-            let endorsement = Endorsement {
-                owner_key: key.public(),
-                node_key: node,
-                volume,
-                signature,
-            };
-            deliver(
-                EndorsementRequest::Endorse(endorsement),
-                &args.delivery,
-                sources,
-            )
-            .await?;
-        }
-        OwnerCommand::Revoke(args) => {
-            let Approver { spec, key } = args.signer.read()?;
-            let signature = key
-                .sign(&Revocation::signed_bytes(&spec.chain, &args.node))
-                .await?;
-            let revocation = Revocation {
-                owner_key: key.public(),
-                node_key: args.node,
-                signature,
-            };
-            deliver(
-                EndorsementRequest::Revoke(revocation),
-                &args.delivery,
-                sources,
-            )
-            .await?;
-        }
-        OwnerCommand::Submit(args) if is_list(&args.file) => {
+        OwnerCommand::Endorse(args) => endorse(&args, sources).await?,
+        OwnerCommand::Revoke(args) => revoke(&args, sources).await?,
+        OwnerCommand::Submit(args) if is_list_of_changes(&args.file) => {
             submit_approvals(args, sources).await?;
         }
         OwnerCommand::Submit(args) => {
-            submit(
-                read_signed(&args.file)?,
-                &args.registry,
-                &args.output,
-                sources,
-            )
-            .await?;
+            let request = read_signed(&args.file)?;
+            submit(request, &args.registry, &args.output, sources).await?;
         }
         OwnerCommand::Changes(args) => {
             args.show(
@@ -293,47 +254,87 @@ pub async fn run(args: OwnerArgs, sources: &Sources) -> anyhow::Result<ExitCode>
     Ok(ExitCode::SUCCESS)
 }
 
-/// Whether a file begins like the output of `changes --json`, even if it is damaged further on.
-fn is_list(file: &Path) -> bool {
+async fn endorse(args: &EndorseArgs, sources: &Sources) -> anyhow::Result<()> {
+    let Approver { spec, key } = args.signer.read()?;
+    let node_key = args.node.public_key;
+    let volume = args.node.volume_id;
+
+    let signature = key
+        .sign(&Endorsement::signed_bytes(&spec.chain, &node_key, &volume))
+        .await?;
+    let request = EndorsementRequest::Endorse(Endorsement {
+        owner_key: key.public(),
+        node_key,
+        volume,
+        signature,
+    });
+    deliver(request, &args.delivery, sources).await
+}
+
+async fn revoke(args: &RevokeArgs, sources: &Sources) -> anyhow::Result<()> {
+    let Approver { spec, key } = args.signer.read()?;
+
+    let signature = key
+        .sign(&Revocation::signed_bytes(&spec.chain, &args.node))
+        .await?;
+    let request = EndorsementRequest::Revoke(Revocation {
+        owner_key: key.public(),
+        node_key: args.node,
+        signature,
+    });
+    deliver(request, &args.delivery, sources).await
+}
+
+/// Returns whether a file begins like the output of `changes --json`, even if it is damaged further
+/// on.
+fn is_list_of_changes(file: &Path) -> bool {
     file.is_file()
         && axolotl_service::user_file::read(file)
             .is_ok_and(|text| text.trim_start().starts_with('['))
 }
 
+/// Sends a signed request to the registry, or with `--out` writes it to a file.
 async fn deliver(
     request: EndorsementRequest,
-    to: &DeliveryArgs,
+    delivery: &DeliveryArgs,
     sources: &Sources,
 ) -> anyhow::Result<()> {
-    let Some(file) = &to.out else {
-        return submit(request, &to.registry, &to.output, sources).await;
+    let Some(file) = &delivery.out else {
+        return submit(request, &delivery.registry, &delivery.output, sources).await;
     };
+
     let text = format!("{}\n", serde_json::to_string_pretty(&request)?);
     axolotl_client::wallet::store::create_exclusive(file, text.as_bytes(), 0o644)?;
-    match to.output.json {
-        true => output::print_json(&json!({ "file": file })),
-        false => output::print(&format!(
+
+    if delivery.output.json {
+        output::print_json(&json!({ "file": file }))
+    } else {
+        output::print(&format!(
             "Signed, and not in effect yet. Next: axolotl owner submit {}\n",
             file.display()
-        )),
+        ))
     }
 }
 
+/// Sends a signed endorsement or revocation to the registry, and prints the registry's decision.
 async fn submit(
     request: EndorsementRequest,
-    to: &RegistryArgs,
+    registry_args: &RegistryArgs,
     format: &OutputArgs,
     sources: &Sources,
 ) -> anyhow::Result<()> {
-    let registry = locate::registry(to, sources)?;
-    let answer = registry.post("/endorsements", &request).await?;
-    let decided: Notice = registry.whole(answer).await?.json()?;
-    match format.json {
-        true => output::print_json(&decided),
-        false => output::print(&format!("{}\n", decided.message)),
+    let registry = locate::registry(registry_args, sources)?;
+    let response = registry.post("/endorsements", &request).await?;
+    let decision: Notice = registry.whole(response).await?.json()?;
+
+    if format.json {
+        output::print_json(&decision)
+    } else {
+        output::print(&format!("{}\n", decision.message))
     }
 }
 
+/// Sends the approvals that were signed offline to a node.
 async fn submit_approvals(args: SubmitArgs, sources: &Sources) -> anyhow::Result<()> {
     let node = locate::rpc(
         &RpcArgs {
@@ -343,6 +344,7 @@ async fn submit_approvals(args: SubmitArgs, sources: &Sources) -> anyhow::Result
         sources,
     )?;
     let states = pending::submit(&node, &args.file).await?;
+
     if args.output.json {
         return output::print_json(&Vec::from_iter(
             states
@@ -356,7 +358,10 @@ async fn submit_approvals(args: SubmitArgs, sources: &Sources) -> anyhow::Result
 }
 
 async fn approve(args: &ApproveArgs, sources: &Sources) -> anyhow::Result<()> {
-    let (key, pending, record) = (args.key.open()?, args.pending.open(sources)?, args.record);
+    let key = args.key.open()?;
+    let pending = args.pending.open(sources)?;
+    let record = args.record;
+
     let changes = pending.changes().await?;
     let Some(change) = changes
         .iter()
@@ -377,10 +382,12 @@ async fn approve(args: &ApproveArgs, sources: &Sources) -> anyhow::Result<()> {
             key.path().display()
         );
     };
+
     if !args.output.json {
         output::print(&change.describe())?;
     }
     let (approval, next) = pending.approve(change, &key).await?;
+
     if args.output.json {
         return output::print_json(
             &json!({ "record": record, "owner": owner.name, "approval": approval, "detail": next }),
@@ -400,14 +407,16 @@ async fn accept_loss(args: &AcceptLossArgs) -> anyhow::Result<()> {
         None => "recover",
     };
 
-    // The owners of that epoch are not in the genesis if they have changed since.
-    match args.output.json {
-        true => output::print_json(&json!({ "file": args.file, "approvals": approvals.len() })),
-        false => output::print(&format!(
+    // This command cannot tell whether the approvals suffice: it has only the genesis, and the
+    // owners may have changed since.
+    if args.output.json {
+        output::print_json(&json!({ "file": args.file, "approvals": approvals.len() }))
+    } else {
+        output::print(&format!(
             "Approvals in {}: {}. `axolotl {command} --approvals` needs those of the owners of more than two thirds of the seats.\n",
             args.file.display(),
             approvals.len()
-        )),
+        ))
     }
 }
 
@@ -425,9 +434,12 @@ async fn approve_restart(args: &ApproveRestartArgs) -> anyhow::Result<()> {
         approver.key.path().display(),
         args.file.display()
     );
+
     approver
         .approve_restart(&mut signed, &args.file, &args.records)
         .await?;
+
+    // Show the owner what was approved.
     let base = signed.record.base_height;
     output::note(&format!(
         "every block above {base} is given up, and the seats are these:"
@@ -454,8 +466,11 @@ async fn approve_restart(args: &ApproveRestartArgs) -> anyhow::Result<()> {
             charter.barred_node_keys.len()
         ));
     }
-    // A restart may change the shares, and those of the snapshot count: `snapshot restart apply` decides.
-    let approves = |share: &OwnerSeatShare| {
+
+    // List the approvers, but leave it to `snapshot restart apply` to decide whether they suffice.
+    // A restart may change the owners' shares, and the shares in the snapshot are the ones that
+    // count.
+    let has_approved = |share: &OwnerSeatShare| {
         signed
             .approvals
             .iter()
@@ -464,9 +479,10 @@ async fn approve_restart(args: &ApproveRestartArgs) -> anyhow::Result<()> {
     let approving: Vec<_> = ownership
         .shares()
         .into_iter()
-        .filter(approves)
+        .filter(has_approved)
         .map(|share| share.name)
         .collect();
+
     if args.output.json {
         return output::print_json(&json!({ "file": args.file, "approved_by": approving }));
     }

@@ -43,7 +43,8 @@ pub struct VerifyArgs {
 /// Checks a proof, and prints what it proves and what it assumes.
 ///
 /// # Errors
-/// When there is nothing to check it against, the file cannot be read, or the proof is invalid.
+/// When neither a genesis hash nor a trusted block is given, the file cannot be read, or the proof
+/// is invalid.
 pub fn verify(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
     ensure!(
         args.genesis_hash.is_some() || args.trusted_block.is_some(),
@@ -53,12 +54,14 @@ pub fn verify(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
                 .to_owned()
         )
     );
+
     let name = args.file.display();
     let text = user_file::read_up_to(&args.file, MAX_PROOF_BYTES as u64)
         .with_context(|| format!("cannot read the proof {name}"))?;
-    let checked = response::unwrapped(&text)
+    let checked = response::extract_proof(&text)
         .and_then(|proof| ReceiptProof::parse(proof.as_bytes()))
         .and_then(|proof| receipt_proof::verify(&proof, args.genesis_hash, args.trusted_block));
+
     match checked {
         Ok(receipt) if args.output.json => {
             let mut document = serde_json::to_value(&receipt)?;
@@ -74,13 +77,16 @@ pub fn verify(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
                      genesis.json that you trust, never from the proof",
                 );
             }
+
             if args.output.json {
-                // A closed standard output must not turn a rejection into exit code 0.
+                // Ignore a write error: a closed standard output must not turn a rejection into
+                // exit code 0.
                 let _ = output::print_json(
                     &json!({ "verified": false, "code": error.code(), "message": message }),
                 );
             }
-            // The message may quote the file, which somebody else wrote.
+
+            // Sanitise the message, because it may quote the untrusted file.
             anyhow::bail!("{name} is NOT verified: {}", printable(&message));
         }
     }

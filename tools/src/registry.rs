@@ -157,7 +157,7 @@ pub async fn run(
     sources: &Sources,
     open_archive: backup::OpenArchive,
 ) -> anyhow::Result<ExitCode> {
-    match Box::pin(answer(command, sources, open_archive)).await {
+    match Box::pin(execute(command, sources, open_archive)).await {
         Ok(text) => output::print(&text).map(|()| ExitCode::SUCCESS),
         Err(error) if error.is::<Usage>() => Err(error),
         Err(error) => {
@@ -170,8 +170,8 @@ pub async fn run(
     }
 }
 
-/// Returns what a command prints.
-async fn answer(
+/// Executes a command, and returns the text to print.
+async fn execute(
     command: RegistryCommand,
     sources: &Sources,
     open_archive: backup::OpenArchive,
@@ -183,12 +183,11 @@ async fn answer(
         Command::Alerts(AlertsCommand::Test(args)) => alerts::test(args.read_required()?).await,
         Command::AdminToken(args) => admin_token(args, sources),
         Command::Forks(args) => forks::run(&args, sources).await,
-        Command::Shutdown(args) => Ok(messages(&[decide(
-            &args.connect(sources)?,
-            "/shutdown",
-            None,
-        )
-        .await?])),
+        Command::Shutdown(args) => {
+            let registry = args.connect(sources)?;
+            let decision = decide(&registry, "/shutdown", None).await?;
+            Ok(messages(&[decision]))
+        }
         Command::Owners(command) => owners::run(command, sources).await,
         Command::Tokens(command) => tokens::run(command, sources).await,
         Command::Adopt(args) => adopt::run(&args),
@@ -215,33 +214,35 @@ async fn answer(
 
 async fn take_over(args: &OperatorArgs, sources: &Sources) -> anyhow::Result<String> {
     let registry = args.connect(sources)?;
-    let chain: MembershipResponse = registry.read("/membership").await?;
+    let membership: MembershipResponse = registry.read("/membership").await?;
+
     let request = RecoverRequest {
-        epoch_in_force: chain.epoch.context("there is no chain yet")?,
+        epoch_in_force: membership.epoch.context("there is no chain yet")?,
         take_over: true,
         ..RecoverRequest::default()
     };
-    Ok(messages(&[decide(
-        &registry,
-        "/recover",
-        Some(json!(request)),
-    )
-    .await?]))
+    let decision = decide(&registry, "/recover", Some(json!(request))).await?;
+    Ok(messages(&[decision]))
 }
 
-/// Probes one process, as a container's health check does: no search, and no failover.
+/// Probes the one registry process at the given address, as a container's health check does. It
+/// does not search for the chain, or fail over to another replica.
 async fn health(args: &HealthArgs, ready: bool) -> anyhow::Result<()> {
     let probe = if ready { "readyz" } else { "livez" };
     let url = format!("http://{}/{probe}", SocketAddr::new(args.addr, args.port));
-    let answer = http_client(HEALTH_TIMEOUT)?.get(&url).send().await;
-    let answer = answer.with_context(|| {
-        format!("no registry is reachable at {url}; is it running, and is PORT its port?")
-    })?;
-    let status = answer.status();
+    let response = http_client(HEALTH_TIMEOUT)?
+        .get(&url)
+        .send()
+        .await
+        .with_context(|| {
+            format!("no registry is reachable at {url}; is it running, and is PORT its port?")
+        })?;
+
+    let status = response.status();
     ensure!(
         status.is_success(),
         "{url} returned {status}: {}",
-        answer.text().await?
+        response.text().await?
     );
     Ok(())
 }
@@ -250,6 +251,7 @@ fn admin_token(mut args: TokenArgs, sources: &Sources) -> anyhow::Result<String>
     if !args.is_given(sources) {
         args.follow(&ChainArgs::of_settings(sources).find(sources, Purpose::Operate)?);
     }
+
     let path = args.path();
     let token = read_bearer_token(&path, TokenFormat::Admin)?
         .and_then(|file| file.outgoing())

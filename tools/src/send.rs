@@ -30,7 +30,7 @@ pub struct SendArgs {
     how: TransactArgs,
 }
 
-/// Sends a transaction. The exit code is 1 when it is final and failed, or not final in time.
+/// Sends a transaction. The exit code is 1 if the transaction fails, or is not final in time.
 ///
 /// # Errors
 /// When the transaction cannot be sent; the message says what to do.
@@ -39,7 +39,7 @@ pub async fn run(args: SendArgs, sources: &Sources) -> anyhow::Result<ExitCode> 
     let (sender, to, amount) = match (args.words.as_slice(), how.dev) {
         ([to, amount], Some(index)) => (Sender::Dev(index), to, amount),
         ([from, to, amount], None) => {
-            // The amount is checked before the wallet: the cheapest check first.
+            // Reject an invalid amount before the more expensive step of opening the wallet.
             amount.parse::<Amount>().map_err(|e| Usage(e.to_string()))?;
             (Sender::of_wallet(how, from)?, to, amount)
         }
@@ -56,12 +56,14 @@ pub async fn run(args: SendArgs, sources: &Sources) -> anyhow::Result<ExitCode> 
             return Err(Usage(why.into()).into());
         }
     };
+
     let amount = amount
         .parse::<Amount>()
         .map_err(|e| Usage(e.to_string()))?
         .0;
     let to = match wallet::read_address(to) {
         Ok(address) => address,
+        // A recipient that starts with `0x` is a mistyped address, not a name in the wallet.
         Err(fault) if to.starts_with("0x") => return Err(fault.into()),
         Err(_) => how.open_wallet()?.resolve(to)?,
     };

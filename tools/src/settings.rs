@@ -1,4 +1,4 @@
-//! The settings that a command was given, and their faults.
+//! Validates the settings that a command was given, and reports their faults.
 
 pub(crate) mod entries;
 
@@ -12,28 +12,29 @@ use axolotl_settings::{
     path::is_pipe, plan,
 };
 
-/// The settings of this process, and what only the whole program knows about them.
+/// The settings of this process, with a validation function that only the main program can supply,
+/// because it knows every role.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// What was given.
+    /// The flags, variables and files that the process was given.
     pub sources: Sources,
-    /// Returns what a role would find in these values at its start.
+    /// Returns the faults and warnings that a role would report if it started with these values.
     pub validate: fn(Role, &Values, &Sources) -> Validation,
 }
 
-/// What a role finds in its values, one line each.
+/// The result of validating a role's settings. Each fault or warning is one line.
 #[derive(Debug, Default)]
 pub struct Validation {
-    /// What stops its start.
+    /// The faults that keep the role from starting.
     pub faults: Vec<String>,
-    /// What it logs, if it starts.
+    /// The warnings that the role logs if it starts.
     pub warnings: Vec<String>,
-    /// Its secret files that other users can read or write.
+    /// The role's secret files that other users can read or write.
     pub exposed_files: BTreeSet<ExposedFile>,
 }
 
 impl Validation {
-    /// Reads the values as the start of this service does.
+    /// Validates the values as the service `S` does when it starts.
     pub fn of<S: Service>(values: &Values, sources: &Sources) -> Self {
         match S::read(values, sources) {
             Ok(config) => Self {
@@ -51,74 +52,94 @@ impl Validation {
 }
 
 impl Settings {
-    /// Checks what a service that is started by itself was given besides its own values. Returns the settings that it cannot use,
-    /// and the faults of those that it passes to its nodes.
+    /// Checks the settings that a directly started service was given, beyond the values that it
+    /// validates itself.
+    ///
+    /// Returns findings about the settings that the service cannot use, and the faults in the
+    /// settings that it passes to its nodes.
     pub fn surroundings(&self, role: Role, values: &Values) -> (Vec<Finding>, Vec<String>) {
-        let (sources, catalogue) = (&self.sources, &self.sources.catalogue);
+        let sources = &self.sources;
+        let catalogue = &sources.catalogue;
         let starts_nodes = values
             .get("RUNTIME")
             .is_some_and(|runtime| !runtime.text.trim().eq_ignore_ascii_case("none"));
-        let mut of_nodes = NodeSettings::values(sources);
-        // Nodes may run another release, or see other files, which is what NODE_ENV is for.
-        of_nodes.retain(|name, value| {
+
+        // Skip what `NODE_ENV` sets: it is meant for nodes that run another release or see other
+        // files, which this process cannot check.
+        let mut node_values = NodeSettings::values(sources);
+        node_values.retain(|name, value| {
             starts_nodes
                 && value.source != Source::NodeEnv
                 && (values.get(name) != Some(value) || name == "OTEL_TRACES_SAMPLER_ARG")
         });
+
         let mut findings = sources.unknown_keys();
         findings.extend(
             values
                 .iter()
-                .chain(&of_nodes)
+                .chain(&node_values)
                 .filter_map(|(name, value)| value.finding(name)),
         );
-        findings.extend(entries::ineffective(&[values, &of_nodes]));
+        findings.extend(entries::ineffective(&[values, &node_values]));
         if !sources.is_in_compose {
             findings.extend(sources.misspelt());
             findings.extend(sources.strays(|name| {
                 catalogue.has(role, name) || (starts_nodes && plan::nodes_inherit(catalogue, name))
             }));
         }
-        let faults = starts_nodes.then(|| self.launched_faults(Role::Node, &of_nodes));
+
+        let faults = starts_nodes.then(|| self.launched_faults(Role::Node, &node_values));
         (findings, faults.unwrap_or_default())
     }
 
-    /// Returns the faults of a role that a launcher starts, under the role's name.
+    /// Returns the faults in the settings of a role that a launcher starts, each prefixed with the
+    /// role's name.
     pub fn launched_faults(&self, role: Role, values: &Values) -> Vec<String> {
         let mut values = values.clone();
-        // The registry creates some files, NODE_ENV may name one that only a node can see, and a pipe must stay unread.
+
+        // Skip the input files that cannot be checked here: the registry creates some later,
+        // `NODE_ENV` may name a file that only a node can see, and a pipe can be read only once.
         values.retain(|name, value| {
-            let (input, path) = (
-                self.sources.catalogue.mark::<Input>(name),
-                Path::new(&value.text),
-            );
-            let is_elsewhere = input == Some(Input::OrCreated) || value.source == Source::NodeEnv;
-            input.is_none() || !(is_pipe(path) || is_elsewhere && !path.exists())
+            let Some(input) = self.sources.catalogue.mark::<Input>(name) else {
+                return true;
+            };
+
+            let path = Path::new(&value.text);
+            let may_be_absent = input == Input::OrCreated || value.source == Source::NodeEnv;
+            let is_uncheckable = is_pipe(path) || (may_be_absent && !path.exists());
+            !is_uncheckable
         });
+
+        // The launcher gives each node the registry's URL, so a placeholder stands in for it.
         if role == Role::Node {
             values.insert(
                 "REGISTRY_URL".to_owned(),
                 Value::new("http://registry", Source::Implied("the launcher")),
             );
         }
-        let faults = (self.validate)(role, &values, &self.sources)
+
+        let validation = (self.validate)(role, &values, &self.sources);
+        validation
             .faults
-            .into_iter();
-        faults.map(|fault| format!("{role}: {fault}")).collect()
+            .into_iter()
+            .map(|fault| format!("{role}: {fault}"))
+            .collect()
     }
 }
 
-/// Prints findings that are warnings.
+/// Prints the findings that are not fatal as warnings.
 ///
 /// # Errors
-/// Lists the other findings, and these faults.
+/// When there are `faults` or fatal findings. The error lists them all.
 pub fn report(findings: &[Finding], mut faults: Vec<String>) -> anyhow::Result<()> {
     for finding in findings {
-        match finding.is_fatal {
-            true => faults.push(finding.to_string()),
-            false => output::note(&format!("warning: {finding}")),
+        if finding.is_fatal {
+            faults.push(finding.to_string());
+        } else {
+            output::note(&format!("warning: {finding}"));
         }
     }
+
     if !faults.is_empty() {
         bail!(Usage(format!(
             "invalid settings:\n  {}",

@@ -1,6 +1,7 @@
-//! `axolotl snapshot`: the state of a chain in a file, to keep it or to move it.
+//! `axolotl snapshot`: saves the state of a chain in a file, and restores it from that file.
 //!
-//! The file is made and read by [`axolotl_chain`]; this module finds the chain, and leaves nothing half done.
+//! [`axolotl_chain`] writes and reads the file. This module opens the chain, and removes partial
+//! output if a command fails.
 
 pub(crate) mod disk;
 mod dump;
@@ -149,8 +150,8 @@ pub struct VerifyArgs {
 /// Runs a command on snapshots.
 ///
 /// # Errors
-/// When there is no chain, the file is not good, or the disk fails; the message says what to do. Nothing half done is
-/// left then.
+/// When there is no chain, the file is invalid, or the disk fails; the message says what to do. No
+/// partial output is left behind.
 pub fn run(args: SnapshotArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
     match args.command {
         SnapshotCommand::Export(args) => export(&args)?,
@@ -187,17 +188,22 @@ pub(crate) struct Verified {
 }
 
 impl Verified {
-    /// Checks that a key may sign the next record.
+    /// Checks that `key` may sign the next epoch record.
     pub(crate) fn check_authority(
         &self,
         key: PublicKey,
         appointment: Option<&Appointment>,
     ) -> anyhow::Result<()> {
-        let last = self.records.last().map_or_else(
+        let last_record = self.records.last().map_or_else(
             || self.spec.genesis.first_epoch_record(),
             |signed| signed.record.clone(),
         );
-        restart::check_authority(&self.spec, last.ownership.as_deref(), key, appointment)
+        restart::check_authority(
+            &self.spec,
+            last_record.ownership.as_deref(),
+            key,
+            appointment,
+        )
     }
 }
 
@@ -212,7 +218,7 @@ fn verify(genesis: &Path, file: &Path) -> anyhow::Result<Verified> {
     })
 }
 
-/// Reads a genesis document: what it says beside its accounts, and the chain's parameters.
+/// Reads a genesis document. Returns its fields other than the accounts, and the chain's spec.
 pub(crate) fn genesis_of(path: &Path) -> anyhow::Result<(GenesisHead, Arc<ChainSpec>)> {
     if !path.exists() {
         bail!(
@@ -220,13 +226,14 @@ pub(crate) fn genesis_of(path: &Path) -> anyhow::Result<(GenesisHead, Arc<ChainS
             path.display()
         );
     }
+
     let head = read_genesis(path, &env::temp_dir())
         .context("expected the genesis.json from a node's data directory, not its template")?;
-    let spec = parameters_of(&head).with_context(|| path.display().to_string())?;
+    let spec = chain_spec_of(&head).with_context(|| path.display().to_string())?;
     Ok((head, spec))
 }
 
-fn parameters_of(head: &GenesisHead) -> anyhow::Result<Arc<ChainSpec>> {
+fn chain_spec_of(head: &GenesisHead) -> anyhow::Result<Arc<ChainSpec>> {
     let document = head.document.clone();
     Ok(ChainSpec::with_state_root(document, head.state_root)?)
 }
@@ -239,9 +246,11 @@ pub(crate) fn read_file<T>(
     let file = File::open(path).at("open", path)?;
     let length = file.metadata().at("look at", path)?.len();
     let bar = match length {
-        0 => output::spinner("reading"), // a pipe
+        // A pipe has no known length.
+        0 => output::spinner("reading"),
         length => output::long_bar(length),
     };
+
     let outcome = read(&mut bar.wrap_read(file));
     bar.finish_and_clear();
     outcome.with_context(|| path.display().to_string())
@@ -253,29 +262,35 @@ fn export(args: &ExportArgs) -> anyhow::Result<()> {
         let why = "it is a directory; specify a file in it";
         bail!(Usage(format!("{}: {why}", args.file.display())));
     }
+
     let node = StoppedNode::open(&args.data_dir, &args.password)?;
     let chain = &node.chain;
 
-    let unfinished = Unfinished::beside(&args.file);
+    let unfinished = UnfinishedFile::beside(&args.file);
     let file = unfinished.create()?;
+
+    // The bar first shows the progress of the state, and then starts again for the older blocks.
     let bar = output::long_bar(Progress::WHOLE);
-    let mut with_blocks = false;
-    let outcome =
-        chain
-            .snapshots()
-            .export(&mut &file, args.blocks, &mut |progress: ExportProgress| {
-                if progress.written_older_block_count > 0 && !with_blocks {
-                    with_blocks = true;
-                    bar.reset();
-                    bar.set_length(chain.origin().blocks_up_to(progress.snapshot_height));
-                }
-                match with_blocks {
-                    true => bar.set_position(progress.written_older_block_count),
-                    false => bar.set_position(progress.state_progress.share),
-                }
-            });
+    let mut is_writing_blocks = false;
+    let mut show_progress = |progress: ExportProgress| {
+        if progress.written_older_block_count > 0 && !is_writing_blocks {
+            is_writing_blocks = true;
+            bar.reset();
+            bar.set_length(chain.origin().blocks_up_to(progress.snapshot_height));
+        }
+
+        if is_writing_blocks {
+            bar.set_position(progress.written_older_block_count);
+        } else {
+            bar.set_position(progress.state_progress.share);
+        }
+    };
+    let outcome = chain
+        .snapshots()
+        .export(&mut &file, args.blocks, &mut show_progress);
     bar.finish_and_clear();
     let contents = outcome.with_context(|| args.file.display().to_string())?;
+
     file.sync_all().at("sync", &unfinished.0)?;
     fs::rename(&unfinished.0, &args.file).at("rename to", &args.file)?;
     sync_dir(parent(&args.file))?;
@@ -290,11 +305,13 @@ pub(crate) fn open_chain(
     access: Access,
 ) -> anyhow::Result<Chain> {
     let options = StorageOptions {
-        // A checkpoint drops older history: how much the node keeps is not known here.
+        // Keep all state history. This tool does not know how much the node is configured to keep,
+        // and a checkpoint would drop whatever is older than the limit given here.
         state_history: StateHistory::All,
         disk_access_mode: access,
         ..StorageOptions::default()
     };
+
     let bar = output::long_bar(0);
     let chain = Chain::open(dir, spec, accounts, options, &mut |replay| {
         bar.set_length(replay.total_blocks);
@@ -312,18 +329,20 @@ fn import_into(
     password: &KeyPasswordArgs,
 ) -> anyhow::Result<(SnapshotContents, VolumeIdentity)> {
     let (head, spec) = genesis_of(genesis)?;
-    // Before a directory is made for it.
+    // Check that the snapshot can be opened before creating a directory for it.
     File::open(file).at("open", file)?;
-    let made = MadeDir::new(data_dir)?;
+
+    let incomplete_dir = IncompleteDir::new(data_dir)?;
     let dir = password.open(data_dir)?;
     dir.take_genesis(genesis, &head)?;
     let accounts = GenesisState::File(dir.genesis_path());
     let chain = open_chain(data_dir, spec, accounts, Access::ReadWrite)?;
     let contents = read_file(file, |file| Ok(chain.snapshots().import(file)?))?;
+
     chain.close()?;
     drop(chain);
     dir.mark_stopped()?;
-    made.keep();
+    incomplete_dir.keep();
     Ok((contents, DataDir::identity(data_dir)?))
 }
 
@@ -343,29 +362,34 @@ fn import(args: &ImportArgs) -> anyhow::Result<()> {
     )
 }
 
+/// Returns the directory that contains `path`, which is `.` for a bare file name.
 fn parent(path: &Path) -> &Path {
-    let parent = path.parent().filter(|dir| !dir.as_os_str().is_empty());
-    parent.unwrap_or(Path::new("."))
+    path.parent()
+        .filter(|dir| !dir.as_os_str().is_empty())
+        .unwrap_or(Path::new("."))
 }
 
-/// A file that is not complete yet; removed when this is dropped, if it is still there.
-struct Unfinished(PathBuf);
+/// A temporary file that is being written. It is removed on drop, unless it has been renamed.
+struct UnfinishedFile(PathBuf);
 
-impl Unfinished {
-    /// Names the file from which another one will be made.
+impl UnfinishedFile {
+    /// Returns the temporary file `<path>.tmp`, which is renamed to `path` once it is complete.
     fn beside(path: &Path) -> Self {
         let mut name = path.file_name().unwrap_or_default().to_owned();
         name.push(".tmp");
         Self(path.with_file_name(name))
     }
 
-    /// Creates the file, for its owner alone. What an interrupted run left is removed first and never opened: in a
-    /// directory of all users it may be another one's file, or a link to any file.
+    /// Creates the file, accessible only to its owner.
+    ///
+    /// A leftover of an interrupted run is removed, and never opened: in a world-writable directory
+    /// it may be another user's file, or a link to any file.
     fn create(&self) -> Result<File, FileError> {
         let removed = fs::remove_file(&self.0);
         if !matches!(&removed, Err(error) if error.kind() == ErrorKind::NotFound) {
             removed.at("remove", &self.0)?;
         }
+
         OpenOptions::new()
             .write(true)
             .create_new(true)
@@ -375,27 +399,29 @@ impl Unfinished {
     }
 }
 
-impl Drop for Unfinished {
+impl Drop for UnfinishedFile {
     fn drop(&mut self) {
-        note_failure(fs::remove_file(&self.0), &self.0);
+        warn_if_not_removed(fs::remove_file(&self.0), &self.0);
     }
 }
 
-/// A directory that is being filled; emptied when this is dropped, unless it is to be kept.
-struct MadeDir<'a> {
+/// A directory that is being filled. Its contents are removed on drop, unless [`Self::keep`] is
+/// called.
+struct IncompleteDir<'a> {
     path: &'a Path,
-    /// Whether it was there, empty: the mount point of a volume cannot be removed.
-    was_there: bool,
+    /// Whether the directory already existed, empty. If so, cleanup only empties it, because it may
+    /// be the mount point of a volume, which cannot be removed.
+    existed_before: bool,
     is_kept: bool,
 }
 
-/// What the root of a new file system holds.
+/// The only entry in the root of a new file system.
 const LOST_AND_FOUND: &str = "lost+found";
 
-impl<'a> MadeDir<'a> {
-    /// Checks that a directory can be filled.
+impl<'a> IncompleteDir<'a> {
+    /// Guards the directory at `path`, which must be empty or not exist.
     fn new(path: &'a Path) -> anyhow::Result<Self> {
-        let entries = match entries(path) {
+        let entries = match user_entries(path) {
             Err(error) if error.kind() == ErrorKind::NotFound => None,
             entries => Some(entries.at("list", path)?),
         };
@@ -405,9 +431,10 @@ impl<'a> MadeDir<'a> {
                 path.display()
             );
         }
+
         Ok(Self {
             path,
-            was_there: entries.is_some(),
+            existed_before: entries.is_some(),
             is_kept: false,
         })
     }
@@ -417,34 +444,36 @@ impl<'a> MadeDir<'a> {
     }
 }
 
-impl Drop for MadeDir<'_> {
+impl Drop for IncompleteDir<'_> {
     fn drop(&mut self) {
         if self.is_kept {
             return;
         }
-        if !self.was_there {
-            note_failure(fs::remove_dir_all(self.path), self.path);
+        if !self.existed_before {
+            warn_if_not_removed(fs::remove_dir_all(self.path), self.path);
             return;
         }
-        for entry in entries(self.path).unwrap_or_default() {
-            let removed = match entry.is_dir() {
-                true => fs::remove_dir_all(&entry),
-                false => fs::remove_file(&entry),
+
+        for entry in user_entries(self.path).unwrap_or_default() {
+            let removed = if entry.is_dir() {
+                fs::remove_dir_all(&entry)
+            } else {
+                fs::remove_file(&entry)
             };
-            note_failure(removed, &entry);
+            warn_if_not_removed(removed, &entry);
         }
     }
 }
 
-/// Returns what a directory holds that somebody has put there.
-fn entries(dir: &Path) -> std::io::Result<Vec<PathBuf>> {
+/// Returns the entries of a directory, except for the file system's own `lost+found`.
+fn user_entries(dir: &Path) -> std::io::Result<Vec<PathBuf>> {
     let entries = fs::read_dir(dir)?.map(|entry| entry.map(|entry| entry.path()));
     let mut entries: Vec<PathBuf> = entries.collect::<Result<_, _>>()?;
     entries.retain(|entry| entry.file_name().is_none_or(|name| name != LOST_AND_FOUND));
     Ok(entries)
 }
 
-fn note_failure(removed: std::io::Result<()>, path: &Path) {
+fn warn_if_not_removed(removed: std::io::Result<()>, path: &Path) {
     match removed {
         Err(error) if error.kind() != ErrorKind::NotFound => {
             output::note(&format!(
@@ -456,15 +485,16 @@ fn note_failure(removed: std::io::Result<()>, path: &Path) {
     }
 }
 
-/// Prints what a file holds, and more facts by their names in JSON.
+/// Prints a summary of a snapshot file, followed by `extra_facts`, which are keyed by their JSON
+/// field names.
 fn print(
     outcome: &str,
     file: &Path,
     contents: &SnapshotContents,
     output: &OutputArgs,
-    more: &[(&str, String)],
+    extra_facts: &[(&str, String)],
 ) -> anyhow::Result<()> {
-    // Of a pipe it is 0.
+    // The size of a pipe is 0.
     let bytes = fs::metadata(file).map_or(0, |meta| meta.len());
     if output.json {
         let mut document = json!({
@@ -478,11 +508,12 @@ fn print(
             "epochs": contents.epoch_start_block_count,
             "older_blocks": contents.older_block_count,
         });
-        for (name, value) in more {
+        for (name, value) in extra_facts {
             document[*name] = Value::String(value.clone());
         }
         return output::print_json(&document);
     }
+
     let blocks = match contents.older_block_count {
         0 => "none; a node fetches them from its peers".to_owned(),
         number => format!("{number}, with their receipts"),
@@ -500,7 +531,7 @@ fn print(
         ),
         ("Older blocks", blocks),
     ];
-    for (name, value) in more {
+    for (name, value) in extra_facts {
         let name = match *name {
             "data_dir" => "Data directory",
             "public_key" => "Public key",

@@ -1,5 +1,5 @@
 //! `axolotl status`: shows the state of the network, as the registry sees it, and of its gateway.
-//! A member or follower sees it through its own nodes instead.
+//! A consortium member or a follower, which has no registry token, asks its own nodes instead.
 
 pub(crate) mod gateway;
 mod maintenance;
@@ -63,7 +63,7 @@ pub struct StatusArgs {
 }
 
 impl StatusArgs {
-    /// Returns the check that was asked for.
+    /// Returns how strict the check is, or `None` without `--check`.
     fn strictness(&self) -> Option<StatusCheckStrictness> {
         let strictness = if self.strict {
             StatusCheckStrictness::Strict
@@ -74,7 +74,8 @@ impl StatusArgs {
     }
 }
 
-/// Prints the status. Without `--check`, the exit code is 0 whenever the registry, or a member's node, answered.
+/// Prints the status. Without `--check`, the exit code is 0 whenever the registry, or a member's
+/// node, answered.
 ///
 /// # Errors
 /// When the registry cannot be asked; the message says what to do.
@@ -85,6 +86,7 @@ pub async fn run(args: StatusArgs, sources: &Sources) -> anyhow::Result<ExitCode
     for url in &args.node {
         options::check_url("--node", url)?;
     }
+
     if let Some(code) = Box::pin(member::run_if_named(&args, sources)).await? {
         return Ok(code);
     }
@@ -95,8 +97,8 @@ pub async fn run(args: StatusArgs, sources: &Sources) -> anyhow::Result<ExitCode
         .reader(&target, sources)
         .map_err(|error| without_registry::with_full_disk(error, &target))?
         .with_timeout(args.timeout);
-    let mut value = match registry.read("/status").await {
-        Ok(value) => value,
+    let mut document = match registry.read("/status").await {
+        Ok(document) => document,
         Err(error) => {
             return match Box::pin(member::run_instead_of(&target, &args, sources)).await? {
                 Some(code) => Ok(code),
@@ -104,30 +106,32 @@ pub async fn run(args: StatusArgs, sources: &Sources) -> anyhow::Result<ExitCode
             };
         }
     };
-    note_supervisor(&mut value)?;
+    report_missing_supervisor(&mut document)?;
+
     let trust = rpc_trust(&target, sources);
     let gateway = match &args.gateway {
         Some(url) => Some(GatewayStatus::at(url, trust, args.timeout).await?),
         None => GatewayStatus::of(&registry, sources.is_in_compose, trust, args.timeout).await?,
     };
-    let mut faults = Vec::new();
-    if let Some(check) = args.strictness() {
-        faults = readiness::faults(
-            &registry::read_status(value.clone())?,
-            gateway.as_ref(),
-            check,
-        );
-    }
+
+    let faults = match args.strictness() {
+        Some(strictness) => {
+            let status = registry::read_status(document.clone())?;
+            readiness::faults(&status, gateway.as_ref(), strictness)
+        }
+        None => Vec::new(),
+    };
+
     if args.output.json {
-        if let Some(fields) = value.as_object_mut() {
+        if let Some(fields) = document.as_object_mut() {
             fields.insert("gateway".to_owned(), serde_json::to_value(&gateway)?);
             if args.check {
                 fields.insert("failed_checks".to_owned(), serde_json::to_value(&faults)?);
             }
         }
-        output::print_json(&value)?;
+        output::print_json(&document)?;
     } else {
-        let status = registry::read_status(value.clone())?;
+        let status = registry::read_status(document.clone())?;
         let mut text = render(
             &status,
             gateway.as_ref(),
@@ -136,7 +140,7 @@ pub async fn run(args: StatusArgs, sources: &Sources) -> anyhow::Result<ExitCode
         );
         if args.wide && !status.nodes.is_empty() {
             text.push('\n');
-            text.push_str(&resources(&status, args.colour.on()));
+            text.push_str(&resource_table(&status, args.colour.on()));
         }
         output::print(&text)?;
     }
@@ -155,10 +159,11 @@ fn conclude(faults: &[Notice]) -> ExitCode {
     }
 }
 
-/// Adds what only this machine can see: nothing would restart the registry.
-fn note_supervisor(status: &mut serde_json::Value) -> anyhow::Result<()> {
-    let known = registry::read_status(status.clone()).ok();
-    if let Some(home) = known.as_ref().and_then(crate::local::unsupervised_home)
+/// Adds a fault to the status if a local chain's supervisor is gone, so that nothing would restart
+/// a crashed registry. Only this machine can detect that.
+fn report_missing_supervisor(status: &mut serde_json::Value) -> anyhow::Result<()> {
+    let parsed = registry::read_status(status.clone()).ok();
+    if let Some(home) = parsed.as_ref().and_then(crate::local::unsupervised_home)
         && let Some(serde_json::Value::Array(blocked)) = status.pointer_mut("/readiness/blocked")
     {
         let text = format!(
@@ -166,8 +171,8 @@ fn note_supervisor(status: &mut serde_json::Value) -> anyhow::Result<()> {
         );
         let why = Notice::new("no_supervisor", text);
         blocked.push(serde_json::to_value(&why)?);
-        if let Some(serde_json::Value::Array(all)) = status.get_mut("conditions") {
-            all.push(serde_json::to_value(conditions::raise(
+        if let Some(serde_json::Value::Array(raised)) = status.get_mut("conditions") {
+            raised.push(serde_json::to_value(conditions::raise(
                 &ChainFault::HealingBlocked { why },
             ))?);
         }
@@ -196,7 +201,7 @@ fn colour_of(state: NodeState) -> Colour {
     }
 }
 
-const HEADINGS: [&str; 9] = [
+const NODE_TABLE_HEADINGS: [&str; 9] = [
     "NODE", "STATE", "ROLE", "HEIGHT", "PEERS", "POOL", "SEEN", "RPC", "RUNS AS",
 ];
 
@@ -208,93 +213,130 @@ pub(crate) fn render(
     colours: bool,
 ) -> String {
     let mut text = String::new();
-    let line = |text: &mut String, line: &str| {
-        text.push_str(line.trim_end());
-        text.push('\n');
-    };
-    if let Some(halt) = &status.healing_readiness.chain_halt {
-        line(
-            &mut text,
-            &Colour::Red.paint(&format!("No new blocks: {halt}"), colours),
-        );
+    push_headline(&mut text, status, colours);
+    push_counts(&mut text, status, colours);
+    push_availability(&mut text, status, gateway, colours);
+    push_ownership(&mut text, status);
+    push_operations(&mut text, status, colours);
+    push_backups(&mut text, status, now);
+    push_scheduled_changes(&mut text, status);
+    for line in disk_lines(status) {
+        push_line(&mut text, &line);
     }
-    match (&status.genesis_waits_for, status.chain_id) {
-        (Some(forming), _) => line(&mut text, &format!("The chain is forming: {forming}")),
+    push_warnings(&mut text, status, gateway, colours);
+
+    if !status.nodes.is_empty() {
+        text.push('\n');
+        push_nodes(&mut text, status, now, colours);
+        push_retained_data(&mut text, status);
+    }
+    text
+}
+
+/// Appends a line, without trailing whitespace.
+fn push_line(text: &mut String, line: &str) {
+    text.push_str(line.trim_end());
+    text.push('\n');
+}
+
+/// Appends why the chain has halted, if it has, and its height, epoch and leader.
+fn push_headline(text: &mut String, status: &StatusResponse, colours: bool) {
+    if let Some(halt) = &status.healing_readiness.chain_halt {
+        let line = format!("No new blocks: {halt}");
+        push_line(text, &Colour::Red.paint(&line, colours));
+    }
+
+    let headline = match (&status.genesis_waits_for, status.chain_id) {
+        (Some(forming), _) => format!("The chain is forming: {forming}"),
         (None, Some(id)) => {
             let leader = status
                 .leader
                 .as_ref()
                 .map_or("nobody".to_owned(), ToString::to_string);
-            line(
-                &mut text,
-                &format!(
-                    "Chain {id}, height {}, epoch {}, leader {leader}",
-                    status.height, status.epoch
-                ),
-            );
+            format!(
+                "Chain {id}, height {}, epoch {}, leader {leader}",
+                status.height, status.epoch
+            )
         }
-        (None, None) => line(&mut text, "No chain yet"),
-    }
-    line(
-        &mut text,
-        &format!(
-            "{} of {} nodes healthy; target {} (from {} to {})",
-            status.healthy_nodes,
-            status.total_nodes
-                + status
-                    .nodes
-                    .values()
-                    .filter(|node| node.state == NodeState::Failed)
-                    .count(),
-            status.target_nodes,
-            status.min_nodes,
-            status.max_nodes
-        ),
+        (None, None) => "No chain yet".to_owned(),
+    };
+    push_line(text, &headline);
+}
+
+/// Appends the numbers of nodes, filled seats, spares, registry replicas and observers.
+fn push_counts(text: &mut String, status: &StatusResponse, colours: bool) {
+    let failed_count = status
+        .nodes
+        .values()
+        .filter(|node| node.state == NodeState::Failed)
+        .count();
+    let line = format!(
+        "{} of {} nodes healthy; target {} (from {} to {})",
+        status.healthy_nodes,
+        status.total_nodes + failed_count,
+        status.target_nodes,
+        status.min_nodes,
+        status.max_nodes
     );
-    if let Some(margin) =
-        QuorumMargin::of(status).filter(|margin| margin.validators < status.target_nodes)
+    push_line(text, &line);
+
+    if let Some(margin) = QuorumMargin::of(status)
+        && margin.validators < status.target_nodes
     {
-        let words = format!(
+        let line = format!(
             "{} of {} seats filled",
             margin.validators, status.target_nodes
         );
-        line(&mut text, &Colour::Yellow.paint(&words, colours));
+        push_line(text, &Colour::Yellow.paint(&line, colours));
     }
+
     if let Some(spares) = spares_ready(status) {
-        let colour = match status.spares.ready_count < status.spares.desired_count {
-            true => Colour::Yellow,
-            false => Colour::Plain,
+        let colour = if status.spares.ready_count < status.spares.desired_count {
+            Colour::Yellow
+        } else {
+            Colour::Plain
         };
-        line(&mut text, &colour.paint(&spares, colours));
+        push_line(text, &colour.paint(&spares, colours));
     }
-    if let Some(active) = status
-        .registry_replicas
-        .iter()
-        .find(|replica| replica.active)
-    {
-        let (url, standbys) = (&active.url, status.registry_replicas.len() - 1);
-        line(
-            &mut text,
+
+    let replicas = &status.registry_replicas;
+    if let Some(active) = replicas.iter().find(|replica| replica.active) {
+        let url = &active.url;
+        let standbys = replicas.len() - 1;
+        push_line(
+            text,
             &format!("active registry: {url}; standbys: {standbys}"),
         );
     }
+
     let observers = &status.observers;
     if observers.healthy_count > 0 || observers.desired_count > 0 {
-        let (healthy, target) = (observers.healthy_count, observers.desired_count);
+        let healthy = observers.healthy_count;
+        let target = observers.desired_count;
         let reads = observers.reads_per_second;
-        let words = format!("{healthy} of {target} observers run; {reads} reads/s in all");
-        line(&mut text, &words);
+        let line = format!("{healthy} of {target} observers run; {reads} reads/s in all");
+        push_line(text, &line);
     }
+}
+
+/// Appends the state of the quorum and the gateway, and the chain's readiness for a failure.
+fn push_availability(
+    text: &mut String,
+    status: &StatusResponse,
+    gateway: Option<&GatewayStatus>,
+    colours: bool,
+) {
     if status.chain_id.is_some() {
-        let (colour, words) = if status.consensus_possible {
+        let (colour, verdict) = if status.consensus_possible {
             (Colour::Green, "blocks can be finalised".to_owned())
         } else {
             (Colour::Red, too_few(status))
         };
-        let words = colour.paint(&words, colours);
-        line(&mut text, &format!("Quorum {}: {words}", status.quorum));
+        let verdict = colour.paint(&verdict, colours);
+        push_line(text, &format!("Quorum {}: {verdict}", status.quorum));
     }
-    let (colour, words) = match gateway {
+
+    let (colour, gateway_line) = match gateway {
         Some(gateway) if gateway.is_ready() => (Colour::Plain, gateway.to_string()),
         Some(gateway) => (Colour::Red, gateway.to_string()),
         None => (
@@ -302,206 +344,248 @@ pub(crate) fn render(
             "Gateway: not checked; name it with --gateway".to_owned(),
         ),
     };
-    line(&mut text, &colour.paint(&words, colours));
-    for words in readiness::lines(status, colours) {
-        line(&mut text, &words);
+    push_line(text, &colour.paint(&gateway_line, colours));
+
+    for line in readiness::lines(status, colours) {
+        push_line(text, &line);
     }
+}
+
+/// Appends the fault model, and each owner's seats, spares and nodes.
+fn push_ownership(text: &mut String, status: &StatusResponse) {
     if let Some(model) = status.fault_model {
-        line(&mut text, &format!("Fault model: {model}"));
+        push_line(text, &format!("Fault model: {model}"));
     }
+
     for owner in &status.owners {
-        let nodes = in_order(status).into_iter();
-        let own = nodes.filter(|node| node.owner.as_ref() == Some(&owner.name));
-        let labels: Vec<&str> = own.map(|node| node.id.as_str()).collect();
-        let (name, seats, spares) = (&owner.name, owner.seat_count, owner.spare_count);
+        let labels: Vec<&str> = in_order(status)
+            .into_iter()
+            .filter(|node| node.owner.as_ref() == Some(&owner.name))
+            .map(|node| node.id.as_str())
+            .collect();
         let nodes = if labels.is_empty() {
             "none".to_owned()
         } else {
             labels.join(", ")
         };
-        let all = status.target_nodes;
-        line(
-            &mut text,
-            &format!(
-                "Owner {name}: {seats} of {all} seats; spares ready: {spares}; nodes: {nodes}"
-            ),
+
+        let line = format!(
+            "Owner {}: {} of {} seats; spares ready: {}; nodes: {nodes}",
+            owner.name, owner.seat_count, status.target_nodes, owner.spare_count
         );
+        push_line(text, &line);
     }
-    if let Some(recovery) = status
-        .recovery
-        .as_ref()
-        .filter(|_| !status.awaits_heartbeats())
+}
+
+/// Appends any recovery, maintenance or upgrade.
+fn push_operations(text: &mut String, status: &StatusResponse, colours: bool) {
+    if let Some(recovery) = &status.recovery
+        && !status.awaits_heartbeats()
     {
-        let words = format!("{}: {}", recovery.phase.as_str(), recovery.summary);
-        let words = Colour::Yellow.paint(&words, colours);
-        line(&mut text, &format!("Recovery: {words}"));
+        let progress = format!("{}: {}", recovery.phase.as_str(), recovery.summary);
+        let progress = Colour::Yellow.paint(&progress, colours);
+        push_line(text, &format!("Recovery: {progress}"));
+
         if let Some(advice) = &recovery.advice {
-            match status
-                .healing_readiness
-                .chain_halt
-                .as_ref()
-                .and_then(|halt| halt.advice.as_ref())
-            {
-                Some(first) if first.code == advice.code => {}
-                Some(_) => line(&mut text, &format!("What to do otherwise: {advice}")),
-                None => line(&mut text, &format!("What to do: {advice}")),
+            // The line about the halt may have given advice already. Do not repeat it.
+            let halt = status.healing_readiness.chain_halt.as_ref();
+            match halt.and_then(|halt| halt.advice.as_ref()) {
+                Some(halt_advice) if halt_advice.code == advice.code => {}
+                Some(_) => push_line(text, &format!("What to do otherwise: {advice}")),
+                None => push_line(text, &format!("What to do: {advice}")),
             }
         }
     }
-    if let Some(reserved) = &status.maintenance {
-        let summary = Colour::Yellow.paint(&maintenance::describe(reserved), colours);
-        line(&mut text, &format!("Maintenance: {summary}"));
+
+    if let Some(reservation) = &status.maintenance {
+        let summary = Colour::Yellow.paint(&maintenance::describe(reservation), colours);
+        push_line(text, &format!("Maintenance: {summary}"));
     }
-    if let Some(upgrade) = status
-        .upgrade
-        .as_ref()
-        .filter(|u| u.phase.is_shown_in_status())
+
+    if let Some(upgrade) = &status.upgrade
+        && upgrade.phase.is_shown_in_status()
     {
-        line(&mut text, &format!("Upgrade {upgrade}"));
+        push_line(text, &format!("Upgrade {upgrade}"));
     }
+}
+
+/// Appends the last backup, and the progress of the continuous backup.
+fn push_backups(text: &mut String, status: &StatusResponse, now: SystemTime) {
     if let Some(backup) = &status.backup {
-        let (age, summary) = (seen(&backup.time, now), &backup.summary);
+        let age = format_age(&backup.time, now);
+        let summary = &backup.summary;
         let kind = if summary.state_only {
             "state only, "
         } else {
             ""
         };
-        line(
-            &mut text,
-            &format!("Last backup: {age}, {kind}up to block {}", summary.height),
-        );
+        let line = format!("Last backup: {age}, {kind}up to block {}", summary.height);
+        push_line(text, &line);
     }
-    if let Some(archive) = &status.backup_archive {
-        let verified =
-            archive
-                .last_verified_block
-                .as_ref()
-                .map_or("not verified yet".to_owned(), |block| {
-                    format!(
-                        "verified {}, up to block {}",
-                        seen(&block.verification_started_at, now),
-                        block.height
-                    )
-                });
-        let progress = match archive.newest_restorable_height {
-            Some(height) => format!(
-                "up to block {height}, {} s behind; {verified}",
-                archive.lag_seconds
-            ),
-            None => "no block is known to be restorable".to_owned(),
-        };
-        line(&mut text, &format!("Continuous backup: {progress}"));
-        let healthy = status.nodes.values().filter(|node| node.is_healthy);
-        let held = healthy.map(|node| node.oldest_block).min();
-        if let Some((archived, held)) = archive.oldest_block.zip(held)
-            && archived > held.max(status.genesis_height.first_block())
-        {
-            line(
-                &mut text,
-                &format!("Archived history: from block {archived}; older blocks are being copied"),
-            );
-        }
+
+    let Some(archive) = &status.backup_archive else {
+        return;
+    };
+
+    let verified = match &archive.last_verified_block {
+        Some(block) => format!(
+            "verified {}, up to block {}",
+            format_age(&block.verification_started_at, now),
+            block.height
+        ),
+        None => "not verified yet".to_owned(),
+    };
+    let progress = match archive.newest_restorable_height {
+        Some(height) => format!(
+            "up to block {height}, {} s behind; {verified}",
+            archive.lag_seconds
+        ),
+        None => "no block is known to be restorable".to_owned(),
+    };
+    push_line(text, &format!("Continuous backup: {progress}"));
+
+    // The archive is still catching up if a healthy node holds blocks older than its oldest.
+    let oldest_on_nodes = status
+        .nodes
+        .values()
+        .filter(|node| node.is_healthy)
+        .map(|node| node.oldest_block)
+        .min();
+    if let Some((archived, held)) = archive.oldest_block.zip(oldest_on_nodes)
+        && archived > held.max(status.genesis_height.first_block())
+    {
+        let line =
+            format!("Archived history: from block {archived}; older blocks are being copied");
+        push_line(text, &line);
     }
+}
+
+/// Appends the next fork, changes of the parameters, and open proposals.
+fn push_scheduled_changes(text: &mut String, status: &StatusResponse) {
     if let Some(next) = status.forks.and_then(|forks| forks.next_activation) {
-        line(&mut text, &format!("Next fork: {next}"));
+        push_line(text, &format!("Next fork: {next}"));
     }
+
     if let Some(params) = &status.params {
         if let Some(next) = &params.scheduled_params {
             let values = next.params.changes_from(&params.in_force);
-            line(
-                &mut text,
-                &format!(
-                    "Parameters from height {}: {values}",
-                    next.activation_height
-                ),
+            let line = format!(
+                "Parameters from height {}: {values}",
+                next.activation_height
             );
+            push_line(text, &line);
         }
-        // A registry of an earlier release lists no proposals.
-        if let Some(pending) = params
-            .pending_record
-            .as_ref()
-            .filter(|_| status.governance_proposals.is_empty())
+
+        // A registry of an earlier release lists no proposals, so show its pending record instead.
+        if let Some(pending) = &params.pending_record
+            && status.governance_proposals.is_empty()
         {
-            line(&mut text, &format!("Parameter change: {pending}"));
+            push_line(text, &format!("Parameter change: {pending}"));
         }
     }
-    for words in proposals::lines(&status.governance_proposals) {
-        line(&mut text, &words);
+
+    for line in proposals::lines(&status.governance_proposals) {
+        push_line(text, &line);
     }
-    for words in disks(status) {
-        line(&mut text, &words);
-    }
+}
+
+/// Appends the warnings of the registry and the gateway.
+fn push_warnings(
+    text: &mut String,
+    status: &StatusResponse,
+    gateway: Option<&GatewayStatus>,
+    colours: bool,
+) {
     for warning in warnings(status) {
-        let words = Colour::Yellow.paint(&warning.message, colours);
-        line(&mut text, &format!("Warning: {words}"));
+        let message = Colour::Yellow.paint(&warning.message, colours);
+        push_line(text, &format!("Warning: {message}"));
     }
+
     for warning in gateway.iter().flat_map(|gateway| &gateway.warnings) {
-        let words = Colour::Yellow.paint(&warning.message, colours);
-        line(&mut text, &format!("Gateway warning: {words}"));
+        let message = Colour::Yellow.paint(&warning.message, colours);
+        push_line(text, &format!("Gateway warning: {message}"));
     }
-    if status.nodes.is_empty() {
-        return text;
-    }
-    text.push('\n');
+}
+
+/// Appends the table of nodes, followed by notes on single nodes.
+fn push_nodes(text: &mut String, status: &StatusResponse, now: SystemTime, colours: bool) {
     let nodes = in_order(status);
-    let rows: Vec<[Cell; 9]> = nodes.iter().map(|node| row(node, now)).collect();
-    text.push_str(&table::render(HEADINGS, &rows, colours));
+    let rows: Vec<[Cell; 9]> = nodes.iter().map(|node| node_row(node, now)).collect();
+    text.push_str(&table::render(NODE_TABLE_HEADINGS, &rows, colours));
+
     for node in nodes {
         if let Some(symptom) = &node.voting_fault {
-            let words = format!("{}: {}: {}", node.id, symptom.code, symptom.description);
-            line(&mut text, &Colour::Red.paint(&words, colours));
+            let line = format!("{}: {}: {}", node.id, symptom.code, symptom.description);
+            push_line(text, &Colour::Red.paint(&line, colours));
         }
         if let Some(step) = &node.catch_up_progress {
-            line(&mut text, &format!("{} {step}", node.id));
+            push_line(text, &format!("{} {step}", node.id));
         }
         if let Some(faults) = &node.block_proposal_faults {
-            let words = format!("{}: {faults}", node.id);
-            line(&mut text, &Colour::Yellow.paint(&words, colours));
+            let line = format!("{}: {faults}", node.id);
+            push_line(text, &Colour::Yellow.paint(&line, colours));
         }
         if let Some(detail) = &node.state_explanation {
-            line(&mut text, &format!("{}: {detail}", node.id));
+            push_line(text, &format!("{}: {detail}", node.id));
         }
     }
+}
+
+/// Appends how long the data of each removed node is kept, and why.
+fn push_retained_data(text: &mut String, status: &StatusResponse) {
     for kept in &status.removed_nodes_kept_data {
-        let held = kept.retention_reason.as_ref();
-        let held = held.map(|why| format!("; {why}")).unwrap_or_default();
-        let words = format!(
-            "The data of {} is kept until {}{held}",
+        let reason = kept
+            .retention_reason
+            .as_ref()
+            .map(|why| format!("; {why}"))
+            .unwrap_or_default();
+        let line = format!(
+            "The data of {} is kept until {}{reason}",
             kept.node, kept.retained_until
         );
-        line(&mut text, &words);
+        push_line(text, &line);
     }
-    text
 }
 
-/// Returns the warnings that are conditions, and so ask for action.
+/// Returns the warnings that are also health conditions, and so call for action.
 pub(crate) fn warnings(status: &StatusResponse) -> impl Iterator<Item = &Notice> {
     let conditions = conditions::of(status);
-    status
-        .warnings
-        .iter()
-        .filter(move |warning| conditions.iter().any(|one| one.notice() == **warning))
+    status.warnings.iter().filter(move |warning| {
+        conditions
+            .iter()
+            .any(|condition| condition.notice() == **warning)
+    })
 }
 
-/// Returns a line about the disk that is full first, and one about the full copies, where there are any.
-fn disks(status: &StatusResponse) -> impl Iterator<Item = String> {
+/// Returns a line about the disk that will fill up first, and a line about the nodes that keep
+/// every block. A line is omitted if there is no such disk or node.
+fn disk_lines(status: &StatusResponse) -> impl Iterator<Item = String> {
     let nodes = in_order(status);
-    let approved = nodes.iter().filter(|node| node.is_approved_for_seat);
-    let first = approved
+    let first_full_line = nodes
+        .iter()
+        .filter(|node| node.is_approved_for_seat)
         .filter_map(|node| Some((node.disk_full_in_s?, &node.id)))
-        .min();
-    let first =
-        first.map(|(seconds, node)| format!("First disk full in {} ({node})", time_left(seconds)));
-    let copies = nodes.iter().filter(|node| {
-        node.keeps_every_block && !matches!(node.state, NodeState::Failed | NodeState::Stopped)
-    });
-    let copies: Vec<&str> = copies.map(|node| node.id.as_str()).collect();
-    let copies = (!copies.is_empty()).then(|| format!("Full copies: {}", copies.join(", ")));
-    first.into_iter().chain(copies)
+        .min()
+        .map(|(seconds, node)| {
+            let time = format_time_until_full(seconds);
+            format!("First disk full in {time} ({node})")
+        });
+
+    let full_copies: Vec<&str> = nodes
+        .iter()
+        .filter(|node| {
+            node.keeps_every_block && !matches!(node.state, NodeState::Failed | NodeState::Stopped)
+        })
+        .map(|node| node.id.as_str())
+        .collect();
+    let full_copies_line =
+        (!full_copies.is_empty()).then(|| format!("Full copies: {}", full_copies.join(", ")));
+
+    first_full_line.into_iter().chain(full_copies_line)
 }
 
 /// Formats the time until a disk is full.
-fn time_left(seconds: u64) -> String {
+fn format_time_until_full(seconds: u64) -> String {
     match seconds / 86_400 {
         0 | 1 => format!("{} h", seconds / 3_600),
         days @ 2..1_000 => format!("{days} days"),
@@ -516,9 +600,11 @@ pub(crate) fn in_order(status: &StatusResponse) -> Vec<&NodeStatus> {
     nodes
 }
 
-/// Returns a table of what the nodes use. Finality is the time from a proposal to its commit, over the last minute; reads are
-/// those of clients, since the heartbeat before.
-fn resources(status: &StatusResponse, colours: bool) -> String {
+/// Returns a table of the nodes' resource usage.
+///
+/// Finality is the time from a proposal to its commit, over the last minute. Reads are the clients'
+/// calls since the previous heartbeat.
+fn resource_table(status: &StatusResponse, colours: bool) -> String {
     const UNKNOWN: &str = "-";
     let headings = [
         "NODE",
@@ -532,21 +618,26 @@ fn resources(status: &StatusResponse, colours: bool) -> String {
         "READS/S",
         "READ P99",
     ];
+
     let row = |node: &&NodeStatus| {
-        let found = node.resources;
-        let text = |show: fn(&NodeResourceUsage) -> String| {
-            plain(found.as_ref().map_or_else(|| UNKNOWN.to_owned(), show))
+        let usage = node.resources;
+        let finality = usage.and_then(|usage| usage.finality_latency);
+        let reads = usage.and_then(|usage| usage.read_load);
+
+        let usage_cell = |show: fn(&NodeResourceUsage) -> String| {
+            plain(usage.as_ref().map_or_else(|| UNKNOWN.to_owned(), show))
         };
-        let finality = found.and_then(|found| found.finality_latency);
-        let reads = found.and_then(|found| found.read_load);
         let time = |ms: Option<u32>| plain(ms.map_or(UNKNOWN.to_owned(), |ms| format!("{ms} ms")));
         [
             plain(node.id.to_string()),
-            text(|found| format!("{} %", found.cpu_percent)),
-            text(|found| format!("{} MB", found.memory_bytes / 1_000_000)),
-            text(|found| format!("{} GB", found.disk_free_bytes / 1_000_000_000)),
-            text(|found| format!("{} GB", found.disk_total_bytes / 1_000_000_000)),
-            plain(node.disk_full_in_s.map_or(UNKNOWN.to_owned(), time_left)),
+            usage_cell(|usage| format!("{} %", usage.cpu_percent)),
+            usage_cell(|usage| format!("{} MB", usage.memory_bytes / 1_000_000)),
+            usage_cell(|usage| format!("{} GB", usage.disk_free_bytes / 1_000_000_000)),
+            usage_cell(|usage| format!("{} GB", usage.disk_total_bytes / 1_000_000_000)),
+            plain(
+                node.disk_full_in_s
+                    .map_or(UNKNOWN.to_owned(), format_time_until_full),
+            ),
             time(finality.map(|finality| finality.p50_ms)),
             time(finality.map(|finality| finality.p99_ms)),
             plain(reads.map_or(UNKNOWN.to_owned(), |reads| {
@@ -555,32 +646,38 @@ fn resources(status: &StatusResponse, colours: bool) -> String {
             time(reads.map(|reads| reads.p99_ms)),
         ]
     };
+
     let rows: Vec<[Cell; 10]> = in_order(status).iter().map(row).collect();
     table::render(headings, &rows, colours)
 }
 
-/// Returns how many validators are healthy, when that is too few: all nodes may be healthy, for learners are
-/// nodes too.
+/// Explains why no blocks can be finalised. Counts healthy validators rather than nodes, because
+/// learners are nodes too: all nodes may be healthy while the quorum is missing.
 pub(super) fn too_few(status: &StatusResponse) -> String {
     if status.awaits_heartbeats() {
         return "unknown; the registry has just started, and is waiting for heartbeats".to_owned();
     }
-    let all = status.nodes.values();
-    let validators: Vec<_> = all.filter(|node| node.role == Role::Validator).collect();
-    let healthy = validators
+
+    let validators: Vec<_> = status
+        .nodes
+        .values()
+        .filter(|node| node.role == Role::Validator)
+        .collect();
+    let healthy_count = validators
         .iter()
-        .filter(|node| node.state == NodeState::Healthy && node.voting_fault.is_none());
-    if healthy.clone().count() >= status.quorum && status.healing_readiness.chain_halt.is_some() {
+        .filter(|node| node.state == NodeState::Healthy && node.voting_fault.is_none())
+        .count();
+    if healthy_count >= status.quorum && status.healing_readiness.chain_halt.is_some() {
         return "enough validators run, but no blocks are finalised".to_owned();
     }
+
     format!(
-        "{} of {} validators healthy, too few to finalise blocks",
-        healthy.count(),
+        "{healthy_count} of {} validators healthy, too few to finalise blocks",
         validators.len()
     )
 }
 
-fn row(node: &NodeStatus, now: SystemTime) -> [Cell; 9] {
+fn node_row(node: &NodeStatus, now: SystemTime) -> [Cell; 9] {
     let role = if node.is_leader {
         "leader"
     } else {
@@ -591,36 +688,40 @@ fn row(node: &NodeStatus, now: SystemTime) -> [Cell; 9] {
         None if node.is_managed_by_registry => "does not run".to_owned(),
         None => "external".to_owned(),
     };
+    let height = if node.height.0 == 0 && node.state_reason_code.is_some() {
+        "-".to_owned()
+    } else {
+        node.height.to_string()
+    };
+    let pool_size = match node.tx_pool_queued {
+        0 => node.tx_pool_size.to_string(),
+        queued => format!(
+            "{} (+{queued} queued)",
+            node.tx_pool_size.saturating_sub(queued)
+        ),
+    };
+
     [
         plain(node.id.to_string()),
         state_cell(node),
         plain(role.to_owned()),
-        plain(if node.height.0 == 0 && node.state_reason_code.is_some() {
-            "-".to_owned()
-        } else {
-            node.height.to_string()
-        }),
+        plain(height),
         plain(node.peer_count.to_string()),
-        plain(match node.tx_pool_queued {
-            0 => node.tx_pool_size.to_string(),
-            queued => format!(
-                "{} (+{queued} queued)",
-                node.tx_pool_size.saturating_sub(queued)
-            ),
-        }),
-        plain(seen(&node.last_seen, now)),
+        plain(pool_size),
+        plain(format_age(&node.last_seen, now)),
         plain(url_of(node).to_owned()),
         (runs_as, Colour::Faint),
     ]
 }
 
-/// Returns the state, or the fault of a node that reports in time.
+/// Returns the cell for a node's state. If an otherwise healthy node has a voting fault, the cell
+/// shows that fault instead.
 pub(super) fn state_cell(node: &NodeStatus) -> Cell {
     match &node.voting_fault {
         Some(symptom) if node.state == NodeState::Healthy => {
             (symptom.code.to_string(), Colour::Red)
         }
-        _ => (state(node.state).to_owned(), colour_of(node.state)),
+        _ => (state_name(node.state).to_owned(), colour_of(node.state)),
     }
 }
 
@@ -633,7 +734,7 @@ pub(super) fn role(role: Role) -> &'static str {
     }
 }
 
-fn state(state: NodeState) -> &'static str {
+fn state_name(state: NodeState) -> &'static str {
     match state {
         NodeState::Starting => "starting",
         NodeState::Syncing => "syncing",
@@ -648,14 +749,15 @@ fn state(state: NodeState) -> &'static str {
 }
 
 /// Formats how long ago an RFC 3339 time was, in whole units.
-fn seen(time: &str, now: SystemTime) -> String {
-    // The registry reports 1970 for a node that it has never heard.
+fn format_age(time: &str, now: SystemTime) -> String {
+    // The registry reports 1970 for a node that it has never heard from.
     let Some(time) = humantime::parse_rfc3339_weak(time)
         .ok()
         .filter(|time| *time > SystemTime::UNIX_EPOCH)
     else {
         return "not seen".to_owned();
     };
+
     let seconds = now.duration_since(time).unwrap_or_default().as_secs();
     match seconds {
         0..60 => format!("{seconds} s ago"),
@@ -699,11 +801,14 @@ mod tests {
 
     #[test]
     fn a_node_that_never_reported_was_never_seen() {
-        assert_eq!(seen("1970-01-01T00:00:00Z", SystemTime::now()), "not seen");
+        assert_eq!(
+            format_age("1970-01-01T00:00:00Z", SystemTime::now()),
+            "not seen"
+        );
     }
 
     #[test]
-    fn the_table_is_aligned_and_in_the_order_of_numbers() {
+    fn the_table_is_aligned_and_sorted_by_node_number() {
         let text = render(&status(), None, now(), false);
         let expected = "\
 Chain 7777, height 128, epoch 0, leader node2
@@ -720,7 +825,7 @@ node10  healthy  validator  128     3      0     2 min ago  http://127.0.0.1:854
     }
 
     #[test]
-    fn the_use_of_the_machines_is_shown_where_it_is_known() {
+    fn resource_usage_is_shown_for_the_nodes_that_report_it() {
         let mut status = status();
         let busy = status.nodes.get_mut(&NodeId::numbered(2)).unwrap();
         let found = json!({"cpu_percent": 130, "memory_bytes": 210_000_000_u64, "disk_free_bytes": 8_000_000_000_u64,
@@ -733,7 +838,7 @@ NODE    CPU    MEMORY  DISK FREE  OF     FULL IN  FINALITY P50  P99     READS/S 
 node2   130 %  210 MB  8 GB       64 GB  12 days  41 ms         230 ms  50       8 ms
 node10  -      -       -          -      -        -             -       -        -
 ";
-        assert_eq!(resources(&status, false), expected);
+        assert_eq!(resource_table(&status, false), expected);
     }
 
     #[test]
@@ -757,7 +862,7 @@ node10  -      -       -          -      -        -             -       -       
                 format!("\nFirst disk full in {shown} ({first})\nFull copies: node2, node10\n");
             assert!(text.contains(&lines), "{text}");
             status.nodes.get_mut(&NodeId::numbered(2)).unwrap().state = NodeState::Failed;
-            assert_eq!(disks(&status).last().unwrap(), "Full copies: node10");
+            assert_eq!(disk_lines(&status).last().unwrap(), "Full copies: node10");
         }
     }
 
@@ -780,7 +885,7 @@ node10  -      -       -          -      -        -             -       -       
     }
 
     #[test]
-    fn data_that_is_kept_is_shown_with_its_end_and_what_needs_it() {
+    fn retained_data_is_shown_with_its_expiry_and_reason() {
         let mut status = status();
         let held = Notice::new("open_recovery", "a lost quorum is being recovered");
         for (number, held_by) in [(3, None), (5, Some(held))] {
@@ -861,7 +966,7 @@ node10  -      -       -          -      -        -             -       -       
     }
 
     #[test]
-    fn the_loss_of_each_zone_is_judged() {
+    fn the_effect_of_losing_each_zone_is_shown() {
         let mut status = status();
         let zones = json!({"tolerated": 0, "zones": [
             {"zone": "a", "validators": ["node1", "node4"], "left": 2, "loss": "recovery"},

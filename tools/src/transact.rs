@@ -1,10 +1,11 @@
-//! Signs one transaction, sends it, and waits for its final receipt: what `send` and `contract` share.
+//! Signs one transaction, sends it, and waits for its final receipt, for `send` and `contract`.
 //!
-//! The node never sees a key. Everything that can be checked without the key is checked before the password
-//! is read.
+//! The node never sees a key. Everything that can be checked without the key is checked before the
+//! password is read.
 //!
-//! Two terms, never mixed: *accepted* is a transaction whose hash a node gave (that node keeps it in its
-//! pool and its journal), *acknowledged* one whose receipt was seen (a quorum keeps it on disk).
+//! Two terms are kept apart. A transaction is *accepted* once a node has returned its hash: that
+//! node keeps it in its pool and its journal. It is *acknowledged* once its receipt was seen: a
+//! quorum keeps it on disk.
 
 use std::{
     process::ExitCode,
@@ -34,10 +35,10 @@ use serde_json::{Value, json};
 use crate::{abi::explain, tx};
 
 /// Interval at which the receipt is requested.
-const POLL: Duration = Duration::from_millis(50);
-/// For this long a node that does not answer is asked again for a receipt: the transaction is on its way, and
-/// nodes come back.
-const TIMEOUT_WITH_SILENCE: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// How long an unreachable node is still asked for the receipt. The transaction is already on its
+/// way, and the node may only be restarting.
+const UNREACHABLE_NODE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How a transaction is signed and sent.
 #[derive(Args, Clone, Debug)]
@@ -67,8 +68,9 @@ pub struct TransactArgs {
     output: OutputArgs,
 }
 
-/// The signer.
+/// The account that signs a transaction.
 pub(super) enum Sender {
+    /// The development account with this index.
     Dev(u8),
     Wallet(Box<Entry>, Address),
 }
@@ -96,7 +98,7 @@ pub(super) struct Act<'a> {
     pub(super) to: TxKind,
     pub(super) amount: U256,
     pub(super) data: Bytes,
-    /// Defines the custom errors with which it may revert.
+    /// Defines the custom errors with which the transaction may revert.
     pub(super) abi: Option<&'a JsonAbi>,
 }
 
@@ -117,8 +119,11 @@ pub(super) async fn transact(
     act: Act<'_>,
 ) -> anyhow::Result<ExitCode> {
     let chain_id = node.chain_id().await.map_err(advise)?;
-    let (to, amount, abi) = (act.to, act.amount, act.abi);
+    let to = act.to;
+    let amount = act.amount;
+    let abi = act.abi;
     let transaction = prepare(args, &node, chain_id, sender, act).await?;
+
     let account = match sender {
         Sender::Dev(index) => Account::dev((*index).into()),
         Sender::Wallet(entry, _) => wallet::unlock(entry, &args.password)?,
@@ -127,7 +132,7 @@ pub(super) async fn transact(
     let signed = account.sign(transaction);
     node.send_raw(&signed.raw)
         .await
-        .map_err(|error| refused(error, signed.hash))?;
+        .map_err(|error| describe_send_error(error, signed.hash))?;
 
     let mut facts = vec![
         ("Transaction", signed.hash.to_string()),
@@ -149,6 +154,7 @@ pub(super) async fn transact(
         "status": "accepted",
         "receipt": Value::Null,
     });
+
     if args.no_wait {
         facts.push((
             "Status",
@@ -157,17 +163,19 @@ pub(super) async fn transact(
         show(&args.output, &facts, &document)?;
         return Ok(ExitCode::SUCCESS);
     }
+
     let Some(receipt) = await_receipt(&node, signed.hash, args.timeout).await? else {
         facts.push(("Status", "accepted, no receipt yet".to_owned()));
         show(&args.output, &facts, &document)?;
         bail!(
             "no receipt after {}: is the chain making blocks (`axolotl status`)? {}",
             humantime::format_duration(args.timeout),
-            accepted(&node.name(), signed.hash, nonce)
+            describe_accepted(&node.name(), signed.hash, nonce)
         );
     };
-    let success = receipt["status"] == "0x1";
-    document["status"] = json!(if success { "final" } else { "failed" });
+
+    let has_succeeded = receipt["status"] == "0x1";
+    document["status"] = json!(if has_succeeded { "final" } else { "failed" });
     let lines = tx::receipt_facts(&receipt);
     facts.extend(lines.with_context(|| format!("{} gave no receipt: {receipt}", node.name()))?);
     if let Some(failure) = tx::failure(&node, &receipt, abi).await {
@@ -175,8 +183,9 @@ pub(super) async fn transact(
         facts.push(("Reason", failure));
     }
     document["receipt"] = receipt;
+
     show(&args.output, &facts, &document)?;
-    Ok(if success {
+    Ok(if has_succeeded {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE
@@ -184,13 +193,14 @@ pub(super) async fn transact(
 }
 
 fn show(output: &OutputArgs, facts: &[(&str, String)], document: &Value) -> anyhow::Result<()> {
-    match output.json {
-        true => output::print_json(document),
-        false => output::print(&table::facts(facts)),
+    if output.json {
+        output::print_json(document)
+    } else {
+        output::print(&table::facts(facts))
     }
 }
 
-/// Returns the transaction after all checks that are possible beforehand.
+/// Builds the unsigned transaction, and makes every check that does not need the key.
 async fn prepare(
     args: &TransactArgs,
     node: &JsonRpc,
@@ -205,20 +215,23 @@ async fn prepare(
         data,
         abi,
     } = act;
+
     let balance = node.balance(from).await.map_err(advise)?;
-    let next = node.pending_nonce(from).await.map_err(advise)?;
+    let next_nonce = node.pending_nonce(from).await.map_err(advise)?;
     if let Sender::Dev(index) = sender
         && balance.is_zero()
-        && next == 0
+        && next_nonce == 0
     {
         bail!(
             "chain {chain_id} does not fund the development accounts: account {index} ({from}) was \
              never used there. Send from an account of your wallet."
         );
     }
+
     let Fees { max_fee, tip } = fees::suggest(node).await.map_err(advise)?;
-    let poor = |cost: Option<U256>| {
-        let (has, sends) = (ether(balance), ether(amount));
+    let insufficient_funds = |cost: Option<U256>| {
+        let has = ether(balance);
+        let sends = ether(amount);
         let fee = cost.map_or("a fee".to_owned(), |cost| {
             let price = gwei(U256::from(max_fee));
             format!(
@@ -235,10 +248,12 @@ async fn prepare(
              with {fee}. Send less, or fund the account first."
         )
     };
-    // The node would estimate against the balance, and refuse with another message.
+
+    // Check the amount before estimating gas: the estimate would fail too, with another message.
     if amount > balance {
-        return Err(poor(None));
+        return Err(insufficient_funds(None));
     }
+
     let gas_limit = match args.gas {
         Some(gas) => gas,
         None => {
@@ -258,11 +273,12 @@ async fn prepare(
     };
     let cost = U256::from(gas_limit).saturating_mul(U256::from(max_fee));
     if amount.saturating_add(cost) > balance {
-        return Err(poor(Some(cost)));
+        return Err(insufficient_funds(Some(cost)));
     }
+
     Ok(TxEip1559 {
         chain_id,
-        nonce: args.nonce.unwrap_or(next),
+        nonce: args.nonce.unwrap_or(next_nonce),
         gas_limit,
         max_fee_per_gas: max_fee,
         max_priority_fee_per_gas: tip,
@@ -273,14 +289,15 @@ async fn prepare(
     })
 }
 
-/// Describes a refusal, and what to do about it.
-fn refused(error: RpcError, hash: B256) -> anyhow::Error {
+/// Describes why sending failed, and what to do about it.
+fn describe_send_error(error: RpcError, hash: B256) -> anyhow::Error {
     let RpcError::Refused {
         message, reason, ..
     } = &error
     else {
         return advise(error).context(format!("transaction {hash} may not have been sent"));
     };
+
     let hint = match reason.as_deref().unwrap_or_default() {
         "journal" | "set_aside" => "another node may accept it: specify one with --rpc",
         "nonce_too_low" => {
@@ -305,7 +322,7 @@ fn refused(error: RpcError, hash: B256) -> anyhow::Error {
 }
 
 /// Describes the state of a transaction without a receipt, and what may still happen to it.
-fn accepted(url: &str, hash: B256, nonce: u64) -> String {
+fn describe_accepted(url: &str, hash: B256, nonce: u64) -> String {
     format!(
         "The transaction is accepted, not acknowledged: the node at {url} keeps it in its pool and its \
          journal, also when it is restarted. It is lost if that node's disk or machine fails before a \
@@ -316,21 +333,24 @@ fn accepted(url: &str, hash: B256, nonce: u64) -> String {
     )
 }
 
+/// Polls for the receipt of a transaction. Returns `None` if there is none within `timeout`.
 async fn await_receipt(
     node: &JsonRpc,
     hash: B256,
     timeout: Duration,
 ) -> anyhow::Result<Option<Value>> {
-    let turning = output::spinner("waiting for the final receipt");
+    let spinner = output::spinner("waiting for the final receipt");
     let deadline = Instant::now() + timeout;
-    let mut heard = Instant::now();
+    let mut last_answer_at = Instant::now();
+
     let receipt = loop {
         match node.by_hash("eth_getTransactionReceipt", hash).await {
             Ok(Some(receipt)) => break Some(receipt),
-            Ok(None) => heard = Instant::now(),
-            Err(RpcError::Unreachable { .. }) if heard.elapsed() < TIMEOUT_WITH_SILENCE => {}
+            Ok(None) => last_answer_at = Instant::now(),
+            Err(RpcError::Unreachable { .. })
+                if last_answer_at.elapsed() < UNREACHABLE_NODE_TIMEOUT => {}
             Err(error) => {
-                turning.finish_and_clear();
+                spinner.finish_and_clear();
                 let context = format!("transaction {hash} is accepted; its receipt is not known");
                 return Err(advise(error).context(context));
             }
@@ -338,9 +358,10 @@ async fn await_receipt(
         if Instant::now() >= deadline {
             break None;
         }
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     };
-    turning.finish_and_clear();
+
+    spinner.finish_and_clear();
     Ok(receipt)
 }
 

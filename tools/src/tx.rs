@@ -52,7 +52,9 @@ pub async fn run(args: TxArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
         ))
     })?;
     let node = locate::rpc(&args.rpc, sources)?;
-    // The receipt first: a node that has one has the transaction too, whatever happens in between.
+
+    // Ask for the receipt first: a node that has the receipt has the transaction too, whatever
+    // happens between the two calls.
     let receipt = node
         .by_hash("eth_getTransactionReceipt", hash)
         .await
@@ -68,6 +70,7 @@ pub async fn run(args: TxArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
             node.name()
         );
     };
+
     if let Some(path) = &args.proof {
         if receipt.is_none() {
             bail!("{hash} is still pending, so it has no proof yet; try again once it is final");
@@ -78,10 +81,11 @@ pub async fn run(args: TxArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
             path.display()
         ));
     }
+
     let failure = failure(&node, receipt.as_ref().unwrap_or(&Value::Null), None).await;
     let waiting = match receipt {
         Some(_) => None,
-        // A node of release 0.6 lacks the method, and a token may exclude it.
+        // Ignore errors: a node of release 0.6 lacks the method, and a token may exclude it.
         None => node.by_hash("txpool_waiting", hash).await.ok().flatten(),
     };
 
@@ -96,6 +100,7 @@ pub async fn run(args: TxArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
         output::print_json(&document)?;
         return Ok(ExitCode::SUCCESS);
     }
+
     let mut lines = transaction_facts(&transaction)
         .with_context(|| format!("{} gave no transaction: {transaction}", node.name()))?;
     match &receipt {
@@ -106,13 +111,13 @@ pub async fn run(args: TxArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
         ),
     }
     lines.extend(failure.map(|failure| ("Reason", failure)));
-    lines.extend(waiting.map(|waiting| ("Waits for", awaited(&waiting))));
+    lines.extend(waiting.map(|waiting| ("Waits for", describe_wait(&waiting))));
     output::print(&table::facts(&lines))?;
     Ok(ExitCode::SUCCESS)
 }
 
 /// Says what a pooled transaction waits for, given the answer of `txpool_waiting`.
-fn awaited(waiting: &Value) -> String {
+fn describe_wait(waiting: &Value) -> String {
     let nonce = quantity(&waiting["expectedNonce"]).unwrap_or_default();
 
     match waiting["reason"].as_str().unwrap_or("unknown") {
@@ -133,8 +138,8 @@ fn awaited(waiting: &Value) -> String {
     }
 }
 
-/// Returns why the transaction of a receipt failed, if it did. Where the receipt has no revert data, or only its beginning,
-/// the node traces it.
+/// Returns why the transaction of a receipt failed, if it did. If the receipt's revert data is
+/// missing or truncated, the node is asked to trace the transaction.
 pub(super) async fn failure(
     node: &JsonRpc,
     receipt: &Value,
@@ -143,21 +148,25 @@ pub(super) async fn failure(
     if quantity(&receipt["status"]) != Some(0) {
         return None;
     }
-    let bytes = |hex: &Value| hex.as_str()?.parse::<Bytes>().ok();
-    let stored = bytes(&receipt["revertReason"]);
+
+    let parse_bytes = |hex: &Value| hex.as_str()?.parse::<Bytes>().ok();
+    let stored = parse_bytes(&receipt["revertReason"]);
+    // Revert data of the maximum length may have been truncated.
     if let Some(data) = stored.as_ref().filter(|data| data.len() < MAX_REVERT_BYTES) {
         return Some(reverted(data, abi));
     }
+
     let options = json!({ "tracer": "callTracer", "tracerConfig": { "onlyTopCall": true } });
     let params = json!([receipt["transactionHash"], options]);
     let trace = node.call("debug_traceTransaction", params).await;
     let traced = trace
         .as_ref()
         .ok()
-        .and_then(|trace| bytes(&trace["output"]));
+        .and_then(|trace| parse_bytes(&trace["output"]));
     if let Some(data) = traced.filter(|data| !data.is_empty()).or(stored) {
         return Some(reverted(&data, abi));
     }
+
     let reason = match trace {
         Ok(trace) => trace["error"].as_str().unwrap_or("unknown").to_owned(),
         Err(error) => format!("unknown, because it cannot be traced: {error}"),
@@ -165,12 +174,14 @@ pub(super) async fn failure(
     Some(printable(&reason).into_owned())
 }
 
+/// Formats a transaction as table rows. Returns `None` if it is malformed.
 fn transaction_facts(transaction: &Value) -> Option<Vec<(&'static str, String)>> {
-    let word = |name: &str| transaction[name].as_str().map(str::to_owned);
+    let field = |name: &str| transaction[name].as_str().map(str::to_owned);
     let wei: U256 = transaction["value"].as_str()?.parse().ok()?;
-    let data = word("input")?;
+    let data = field("input")?;
+
     let mut lines = vec![
-        ("Transaction", word("hash")?),
+        ("Transaction", field("hash")?),
         ("From", checksummed(&transaction["from"])?),
         (
             "To",
@@ -179,21 +190,25 @@ fn transaction_facts(transaction: &Value) -> Option<Vec<(&'static str, String)>>
         ("Amount", format!("{} ether", ether(wei))),
         ("Nonce", quantity(&transaction["nonce"])?.to_string()),
     ];
+
+    // The data is `0x` followed by two hexadecimal digits per byte.
     if data.len() > 2 {
         lines.push(("Data", format!("{} bytes", (data.len() - 2) / 2)));
     }
     Some(lines)
 }
 
-/// Formats a receipt for people.
+/// Formats a receipt as table rows. Returns `None` if it is malformed.
 pub(super) fn receipt_facts(receipt: &Value) -> Option<Vec<(&'static str, String)>> {
     let gas_used = quantity(&receipt["gasUsed"])?;
     let price = quantity(&receipt["effectiveGasPrice"])?;
     let has_succeeded = quantity(&receipt["status"])? == 1;
-    let status = match has_succeeded {
-        true => "final, succeeded",
-        false => "final, FAILED: it was reverted, and its gas is paid",
+    let status = if has_succeeded {
+        "final, succeeded"
+    } else {
+        "final, FAILED: it was reverted, and its gas is paid"
     };
+
     let mut lines = vec![
         ("Status", status.to_owned()),
         (

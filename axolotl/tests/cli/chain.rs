@@ -93,7 +93,7 @@ async fn options_of_send_reach_the_transaction() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_sent_says_what_to_do() {
+async fn a_refused_send_suggests_a_remedy() {
     let fake = Fake::start(Faults::default()).await;
     let home = Home::of(&fake);
     home.write("pass", "pw");
@@ -201,7 +201,7 @@ async fn development_accounts_are_refused_where_nobody_funded_them() {
 }
 
 #[tokio::test]
-async fn what_is_not_there_is_named() {
+async fn a_missing_block_transaction_or_account_is_named_in_the_error() {
     let fake = Fake::start(Faults::default()).await;
     let home = Home::of(&fake);
     home.fail("block 99", 1, &["no block 99 yet", "height 2"])
@@ -264,7 +264,7 @@ async fn nodes_come_from_the_registry_or_from_a_node() {
 }
 
 #[tokio::test]
-async fn the_registry_has_two_names_and_the_tools_own_comes_first() {
+async fn axolotl_registry_outranks_registry_url() {
     let fake = Fake::start(Faults::default()).await;
     let mut home = Home::new();
     home.set("REGISTRY_URL", format!("http://{}", fake.registry));

@@ -354,7 +354,7 @@ fn every_command_has_its_help_and_an_example_on_the_page() {
 }
 
 #[test]
-fn dots_stand_for_anything() {
+fn an_ellipsis_matches_any_text() {
     for (expected, shown, is) in [
         ("a", "a", true),
         ("a…c", "abc", true),

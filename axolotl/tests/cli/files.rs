@@ -267,7 +267,7 @@ async fn unprotected_transactions_are_a_choice() {
 }
 
 #[tokio::test]
-async fn what_is_no_genesis_is_refused_with_every_fault() {
+async fn an_invalid_genesis_is_refused_with_every_fault() {
     let home = Home::new();
     for (words, part) in [
         ("--chain-id 1", "--validator"),

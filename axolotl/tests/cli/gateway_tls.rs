@@ -93,7 +93,7 @@ fn old_hello() -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn who_does_not_fit_a_certificate_is_refused_in_plain_english() {
+async fn a_certificate_mismatch_is_refused_with_a_clear_message() {
     let home = Home::new();
     let mut gateway = Gateway::start(&home, 365);
     let address = gateway.address().await;

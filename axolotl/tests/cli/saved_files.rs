@@ -65,7 +65,7 @@ pub(crate) async fn in_every_form(home: &Home, files: &[(&str, &str)], words: &s
 }
 
 #[tokio::test]
-async fn settings_tokens_and_certificates() {
+async fn settings_tokens_and_certificates_are_read_in_every_saved_form() {
     let home = Home::new();
     let issued = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let (certificate, key, secret) = (
@@ -98,7 +98,7 @@ async fn settings_tokens_and_certificates() {
 }
 
 #[tokio::test]
-async fn templates_documents_and_accounts() {
+async fn templates_documents_and_accounts_are_read_in_every_saved_form() {
     let home = Home::new();
     let template = home
         .succeed(&format!(
@@ -180,7 +180,7 @@ async fn a_template_keeps_roles_and_makes_room_for_rare_blocks() {
 }
 
 #[tokio::test]
-async fn keys_mnemonics_keystores_and_passwords() {
+async fn keys_mnemonics_keystores_and_passwords_are_read_in_every_saved_form() {
     let home = Home::new();
     let mnemonic = "test test test test test test\ntest test test test test junk";
     let import = "wallet import a --password-file pass";

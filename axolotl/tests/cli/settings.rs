@@ -62,7 +62,7 @@ async fn show_names_sources_and_hides_secrets() {
 }
 
 #[tokio::test]
-async fn what_cannot_take_effect_is_named_and_security_stops_the_start() {
+async fn ineffective_settings_are_named_and_security_settings_among_them_stop_the_start() {
     let mut home = Home::new();
     home.write("token", &"5e".repeat(32));
     for (text, command, expected) in [

@@ -105,7 +105,7 @@ async fn without_a_terminal_the_other_ways_are_named() {
 }
 
 #[tokio::test]
-async fn keys_mnemonics_and_keystores_are_taken_over() {
+async fn keys_mnemonics_and_keystores_are_imported() {
     let home = Home::new();
     home.write("pass", "pw");
     home.write("other", "other");
@@ -210,7 +210,7 @@ async fn a_wallet_that_others_may_read_is_warned_about() {
 }
 
 #[tokio::test]
-async fn what_is_no_keystore_is_named_and_the_rest_listed() {
+async fn an_invalid_keystore_is_named_and_the_rest_listed() {
     let home = Home::new();
     home.write("pass", "pw");
     let made = home.json("wallet create alice --password-file pass").await;

@@ -39,7 +39,7 @@ async fn mined(node: &Node, hashes: &[B256]) -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn a_nonce_ahead_outlives_an_orderly_stop() -> anyhow::Result<()> {
+async fn a_transaction_with_a_future_nonce_survives_a_graceful_stop() -> anyhow::Result<()> {
     let home = tempfile::tempdir()?;
     let solo = Solo::new(home.path())?;
     let node = solo.start().spawn()?;
@@ -63,7 +63,7 @@ async fn a_nonce_ahead_outlives_an_orderly_stop() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn a_hash_outlives_kill_9() -> anyhow::Result<()> {
+async fn an_accepted_transaction_survives_sigkill() -> anyhow::Result<()> {
     let home = tempfile::tempdir()?;
     let solo = Solo::new(home.path())?;
     let mut accepted = Vec::new();
@@ -127,7 +127,7 @@ async fn damage_to_the_journal_is_counted_and_costs_what_it_hit() -> anyhow::Res
 }
 
 #[tokio::test]
-async fn a_journal_that_cannot_be_written_refuses_clients_and_ends_nobody() -> anyhow::Result<()> {
+async fn an_unwritable_journal_refuses_clients_without_stopping_the_node() -> anyhow::Result<()> {
     let home = tempfile::tempdir()?;
     let solo = Solo::new(home.path())?;
     // Directories in its places: neither can it be read, nor replaced.

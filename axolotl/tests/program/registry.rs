@@ -54,7 +54,7 @@ async fn a_registry_may_come_late_and_go_for_ever() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn of_port_0_the_port_that_was_got_is_advertised() -> anyhow::Result<()> {
+async fn port_0_advertises_the_assigned_port() -> anyhow::Result<()> {
     let home = tempfile::tempdir()?;
     let registry = Registry::start(0, Mind::default()).await?;
     let data = home.path().join("data");

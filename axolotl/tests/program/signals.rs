@@ -127,7 +127,7 @@ async fn sigterm_during_sync() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn further_signals_do_not_spoil_an_end() -> anyhow::Result<()> {
+async fn further_signals_do_not_disturb_a_shutdown() -> anyhow::Result<()> {
     let home = tempfile::tempdir()?;
     let solo = Solo::new(home.path())?;
     for _ in 0..3 {

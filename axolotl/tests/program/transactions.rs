@@ -102,7 +102,7 @@ async fn waiting_transactions(node: &Node) -> anyhow::Result<u64> {
 }
 
 #[tokio::test]
-async fn each_wrong_transaction_is_refused_in_geths_words() -> anyhow::Result<()> {
+async fn each_invalid_transaction_is_refused_with_geths_message() -> anyhow::Result<()> {
     let home = tempfile::tempdir()?;
     let solo = Solo::new(home.path())?;
     let node = solo.start().spawn()?;

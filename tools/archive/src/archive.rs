@@ -30,17 +30,17 @@ use crate::{
 const GENESIS: &str = "genesis.age";
 const REGISTRY: &str = "registry";
 const MAX_KEY_BYTES: u64 = 4 << 10;
-/// Backups of the registry that each timeline keeps.
-const KEPT_REGISTRIES: usize = 3;
-/// Most names that are held at a time where their number grows with the chain.
-const BATCH: usize = 10_000;
+/// The number of registry backups that each timeline keeps.
+const KEPT_REGISTRY_BACKUPS: usize = 3;
+/// The most names that are held in memory from a listing that grows with the chain.
+const MAX_NAMES_IN_MEMORY: usize = 10_000;
 /// An unfinished upload that nobody has written to for this long is removed.
-const ABANDONED: Duration = Duration::from_secs(3_600);
+const IDLE_UPLOAD_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// A timeline of an archive.
 #[derive(Clone, Debug)]
 pub struct Branch {
-    /// Which one.
+    /// The timeline's ID.
     pub id: TimelineId,
     /// Its highest block, by the names of its objects.
     pub end: Height,
@@ -54,25 +54,29 @@ pub struct Branch {
 pub struct Archive {
     pub(crate) store: Store,
     key: Key,
-    /// The key's object, to notice when the archive is replaced.
-    locked_key: Vec<u8>,
-    /// IDs of the bases that a scrub found damaged. They are left out of listings, so retention does not count them.
-    damaged_bases: Mutex<BTreeSet<String>>,
+    /// The content of `key.age`, kept to notice when the archive is replaced.
+    encrypted_key: Vec<u8>,
+    /// IDs of the bases that a scrub found damaged. They are left out of listings, so retention
+    /// does not count them.
+    damaged_base_ids: Mutex<BTreeSet<String>>,
     has_refused_write: AtomicBool,
-    /// Set from the discovery of a fork until a node agrees with the archive again.
-    fork: Mutex<Option<FinalityProof>>,
+    /// The proof of an archived block that differs from a node's. It is set from the discovery of
+    /// the fork until a node agrees with the archive again.
+    fork_proof: Mutex<Option<FinalityProof>>,
 }
 
-fn locked_key(store: &Store) -> Result<Vec<u8>, ArchiveError> {
+/// Reads `key.age`. Fails with [`ArchiveError::NoArchive`] if the store holds no archive at all.
+fn read_encrypted_key(store: &Store) -> Result<Vec<u8>, ArchiveError> {
     let mut download = match store.download(KEY) {
         Err(missing @ ArchiveError::Missing { .. }) => {
-            // Unlike a read, a listing tells a missing bucket from a missing object on every server. Segments and packs do not
-            // count: an archiver writes a few more before it notices that its place was emptied.
+            // Unlike a read, a listing distinguishes a missing bucket from a missing object on
+            // every server. Segments and packs do not count as an archive, because an archiver
+            // writes a few more before it notices that its store was emptied.
             let names: Vec<String> = store.list(BASES, None).collect::<Result<_, _>>()?;
-            let is_empty = !names
+            let has_manifest = names
                 .iter()
-                .any(|name| Base::id_of_manifest(name).is_some())
-                && !store.has(GENESIS)?;
+                .any(|name| Base::id_of_manifest(name).is_some());
+            let is_empty = !has_manifest && !store.has(GENESIS)?;
             return Err(if is_empty {
                 ArchiveError::NoArchive
             } else {
@@ -81,6 +85,7 @@ fn locked_key(store: &Store) -> Result<Vec<u8>, ArchiveError> {
         }
         download => download?,
     };
+
     let mut bytes = Vec::new();
     let read = (&mut download).take(MAX_KEY_BYTES).read_to_end(&mut bytes);
     read.map(|_| bytes).map_err(|error| {
@@ -90,23 +95,23 @@ fn locked_key(store: &Store) -> Result<Vec<u8>, ArchiveError> {
     })
 }
 
-/// Returns the number of the newest archive that the playbooks' rotations have started below this one.
+/// Returns the highest N for which the playbooks have started an archive in `rotation-N/`.
 fn last_rotation(store: &Store) -> Option<u32> {
     let exists = |number: &u32| matches!(store.has(&format!("rotation-{number}/{KEY}")), Ok(true));
     (1..).take_while(exists).last()
 }
 
 impl Archive {
-    /// Whether a directory holds an archive.
+    /// Returns whether a directory holds an archive.
     pub fn is_in(directory: &Path) -> bool {
         [KEY, GENESIS]
             .iter()
             .any(|name| directory.join(name).exists())
     }
 
-    /// Whether a store holds an archive.
+    /// Returns whether a store holds an archive.
     pub fn exists(store: &Store) -> Result<bool, ArchiveError> {
-        match locked_key(store) {
+        match read_encrypted_key(store) {
             Err(ArchiveError::NoArchive) => Ok(false),
             found => found.map(|_| true),
         }
@@ -114,18 +119,19 @@ impl Archive {
 
     /// Opens an archive that exists.
     pub fn open(store: Store, password: &str) -> Result<Self, ArchiveError> {
-        let locked_key = locked_key(&store)?;
-        let key = Key::unlock(&locked_key, password).map_err(|error| match error {
+        let encrypted_key = read_encrypted_key(&store)?;
+        let key = Key::unlock(&encrypted_key, password).map_err(|error| match error {
             ArchiveError::Password => last_rotation(&store).map_or(error, ArchiveError::Rotated),
             error => error,
         })?;
+
         Ok(Self {
             key,
             store,
-            locked_key,
-            damaged_bases: Mutex::default(),
+            encrypted_key,
+            damaged_base_ids: Mutex::default(),
             has_refused_write: false.into(),
-            fork: Mutex::default(),
+            fork_proof: Mutex::default(),
         })
     }
 
@@ -135,6 +141,7 @@ impl Archive {
             check_new_password(password)?;
             store.put_new(KEY, Key::generate(genesis, password))?;
         }
+
         let archive = Self::open(store, password)?;
         match archive.genesis() {
             found if found == genesis => Ok(archive),
@@ -150,42 +157,51 @@ impl Archive {
         self.key.genesis
     }
 
-    /// Returns a value that tells it from other archives of its chain. Copies share it.
+    /// Returns a value that distinguishes this archive from others of the same chain. Copies of
+    /// an archive have the same fingerprint.
     pub fn fingerprint(&self) -> Hash {
         self.key.fingerprint()
     }
 
-    /// Whether a write has failed since the last call. Storage has many ways to say that it is full.
+    /// Returns whether a write has failed since the last call. Any failure counts, because storage
+    /// has many ways to report that it is full.
     pub fn has_refused_write(&self) -> bool {
         self.has_refused_write.swap(false, Relaxed)
     }
 
     pub(crate) fn damaged_bases(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.damaged_bases.lock()
+        self.damaged_base_ids.lock()
     }
 
-    /// Writes the key's object again if it is damaged; returns whether it was. This process may have the only good copy.
+    /// Rewrites `key.age` if it is damaged, and returns whether it was. This process may have the
+    /// only intact copy.
     pub fn repair_key(&self) -> Result<bool, ArchiveError> {
-        let found = locked_key(&self.store)?;
-        // A manifest that this key opens shows that the archive is still the same.
-        if found == self.locked_key
-            || !is_damaged_copy(&found, &self.locked_key)
-            || self.bases(&mut Vec::new())?.bases.is_empty()
-        {
+        let stored = read_encrypted_key(&self.store)?;
+        let is_damaged =
+            stored != self.encrypted_key && is_damaged_copy(&stored, &self.encrypted_key);
+        if !is_damaged {
             return Ok(false);
         }
+
+        // Only a manifest that our key decrypts shows that this is still the same archive.
+        if self.bases(&mut Vec::new())?.bases.is_empty() {
+            return Ok(false);
+        }
+
         let mut upload = self.store.upload(KEY)?;
         upload
-            .write_all(&self.locked_key)
+            .write_all(&self.encrypted_key)
             .map_err(ArchiveError::storage)?;
         upload.finish().map(|()| true)
     }
 
-    /// Checks that the objects without which segments are useless are still there.
+    /// Checks that the key, the genesis and `base` are still there. Segments are useless without
+    /// these objects.
     pub fn check_foundation(&self, base: &Base) -> Result<(), ArchiveError> {
-        if locked_key(&self.store)? != self.locked_key {
+        if read_encrypted_key(&self.store)? != self.encrypted_key {
             return Err(ArchiveError::damaged(KEY, "it was replaced"));
         }
+
         for name in [GENESIS.to_owned(), base.name(), base.manifest_name()] {
             if !self.store.has(&name)? {
                 return Err(ArchiveError::Missing { name });
@@ -215,13 +231,17 @@ impl Archive {
             let filled = fill(&mut writer);
             writer.finish()?.finish().map(|_| filled)
         };
-        let written = match name.ends_with(Base::SNAPSHOT) {
-            true => relay(&mut upload, encrypt),
-            false => encrypt(&mut upload),
+
+        // A snapshot streams from a node, which closes the stream if slow storage stalls it.
+        let written = if name.ends_with(Base::SNAPSHOT) {
+            relay(&mut upload, encrypt)
+        } else {
+            encrypt(&mut upload)
         };
         if let Some(failure) = upload.failure.take() {
             return Err(failure);
         }
+
         let filled = written.map_err(ArchiveError::storage)?;
         if filled.is_ok() {
             upload.finish()?;
@@ -234,21 +254,24 @@ impl Archive {
             .map_err(ArchiveError::storage)
     }
 
-    /// Reads an object. What `take` returns counts only if the object was intact as far as it read.
+    /// Passes the decrypted content of an object to `consume`, and returns its output. Fails if
+    /// any read failed, even if `consume` ignored the failure.
     pub(crate) fn read<T>(
         &self,
         mut download: Download<'_>,
-        take: impl FnOnce(&mut dyn Read) -> T,
+        consume: impl FnOnce(&mut dyn Read) -> T,
     ) -> Result<T, ArchiveError> {
-        let taken = self.key.reader(&mut download).ok().and_then(|reader| {
-            let mut watched = Watched {
+        let output = self.key.reader(&mut download).ok().and_then(|reader| {
+            let mut tracked = FailureTrackingReader {
                 reader,
                 has_failed: false,
             };
-            let taken = take(&mut watched);
-            (!watched.has_failed).then_some(taken)
+            let output = consume(&mut tracked);
+            (!tracked.has_failed).then_some(output)
         });
-        taken.ok_or_else(|| {
+
+        // If the storage did not fail, the object itself is damaged.
+        output.ok_or_else(|| {
             download
                 .failure
                 .unwrap_or_else(|| ArchiveError::damaged(&download.name, "it was cut or altered"))
@@ -264,10 +287,10 @@ impl Archive {
 
     /// Removes what killed uploads have left in a directory.
     pub(crate) fn remove_unfinished(&self, directory: &str) {
-        self.store.remove_unfinished(directory, ABANDONED);
+        self.store.remove_unfinished(directory, IDLE_UPLOAD_TIMEOUT);
     }
 
-    /// Whether it has the genesis document.
+    /// Returns whether the archive has the genesis document.
     pub fn has_genesis(&self) -> Result<bool, ArchiveError> {
         self.store.has(GENESIS)
     }
@@ -284,47 +307,49 @@ impl Archive {
         })
     }
 
-    /// Lists the newest backups of the registry. A bucket that forbids deletion has all that were ever written.
-    fn registries(&self) -> Result<BTreeMap<(TimelineId, u64), String>, ArchiveError> {
+    /// Lists the newest backups of the registry, by timeline and number. The result is bounded,
+    /// because a bucket that forbids deletion has every backup that was ever written.
+    fn registry_backups(&self) -> Result<BTreeMap<(TimelineId, u64), String>, ArchiveError> {
         let parse = |name: &str| {
             let mut parts = name.strip_suffix(".age")?.split('/');
-            Some((
-                (
-                    TimelineId::parse(parts.nth(1)?)?,
-                    parts.next()?.parse().ok()?,
-                ),
-                name.to_owned(),
-            ))
+            let timeline = TimelineId::parse(parts.nth(1)?)?;
+            let number: u64 = parts.next()?.parse().ok()?;
+            Some(((timeline, number), name.to_owned()))
         };
-        let mut found = BTreeMap::new();
+
+        let mut backups = BTreeMap::new();
         for name in self.store.list(REGISTRY, None) {
-            found.extend(parse(&name?));
-            if found.len() > BATCH {
-                found.pop_first();
+            backups.extend(parse(&name?));
+            if backups.len() > MAX_NAMES_IN_MEMORY {
+                backups.pop_first();
             }
         }
-        Ok(found)
+        Ok(backups)
     }
 
     /// Stores a backup of the registry.
     pub fn put_registry(&self, timeline: Timeline, backup: &[u8]) -> Result<(), ArchiveError> {
-        let (timeline, mut own) = (TimelineId::from(timeline), self.registries()?);
-        own.retain(|(other, _), _| *other == timeline);
-        // The time separates two writers. A clock that was set back must not hide the newest.
-        let after = own
+        let timeline = TimelineId::from(timeline);
+        let mut existing = self.registry_backups()?;
+        existing.retain(|(other, _), _| *other == timeline);
+
+        // Number the backup by the time, so that two writers choose different names. Stay above
+        // the existing numbers, so that a clock that was set back cannot hide the newest backup.
+        let min_number = existing
             .keys()
             .next_back()
             .map_or(0, |(_, number)| number.saturating_add(1));
-        let number = after.max(since_1970().as_millis() as u64);
+        let number = min_number.max(since_1970().as_millis() as u64);
         self.write_all(&format!("{REGISTRY}/{timeline}/{number}.age"), backup)?;
-        // A bucket may forbid deletion.
-        let _ = self
-            .store
-            .delete(own.into_values().rev().skip(KEPT_REGISTRIES - 1).collect());
+
+        // Ignore a failure, because a bucket may forbid deletion.
+        let expired = existing.into_values().rev().skip(KEPT_REGISTRY_BACKUPS - 1);
+        let _ = self.store.delete(expired.collect());
         Ok(())
     }
 
-    /// Returns the newest backup of the registry. An older one does not stand in for it, since it may lack a token.
+    /// Returns the newest backup of the registry. Never falls back to an older backup, which may
+    /// lack a token.
     pub fn registry(&self) -> Result<Vec<u8>, ArchiveError> {
         let name = self
             .newest_registry()?
@@ -334,13 +359,15 @@ impl Archive {
         self.read_all(self.store.download(&name)?)
     }
 
-    /// Stores a snapshot as a base, and verifies it on the way. The inner error is that of the snapshot.
+    /// Stores a snapshot as a base, and verifies it on the way. The inner error is that of the
+    /// snapshot.
     pub fn put_base(
         &self,
         spec: &Arc<ChainSpec>,
         snapshot: &mut dyn Read,
     ) -> Result<Result<(Base, SnapshotContents), SnapshotFileError>, ArchiveError> {
         self.remove_unfinished(BASES);
+
         let taken = since_1970().as_secs();
         let id = format!("{taken}-{:08x}", u32::from_le_bytes(random_bytes()));
         let name = format!("{BASES}/{id}{}", Base::SNAPSHOT);
@@ -356,6 +383,7 @@ impl Archive {
             Ok(verified) => verified,
             Err(error) => return Ok(Err(error)),
         };
+
         let holdings = HeldBlocks {
             oldest_block: contents.oldest_block(),
             chain_end: history.position(),
@@ -365,7 +393,8 @@ impl Archive {
             taken,
             holdings,
         };
-        // Retention would let a base of another branch displace the true ones.
+
+        // Refuse a base from a fork: retention would let it displace the true bases.
         let known_fork = self
             .fork()
             .as_ref()
@@ -374,19 +403,22 @@ impl Archive {
             let _ = self.store.delete(vec![name]);
             return Err(error);
         }
-        // A manifest in a place that was emptied during the upload would keep a new archive out.
+
+        // The store may have been emptied during the upload. A manifest without a key would then
+        // prevent the creation of a new archive there.
         if !self.store.has(KEY)? {
             return Err(ArchiveError::Missing {
                 name: KEY.to_owned(),
             });
         }
-        self.describe(&base)?;
+
+        self.put_first_manifest(&base)?;
         Ok(Ok((base, contents)))
     }
 
-    /// Writes the first manifest of a base. It inherits the others' record of the packs, since they
-    /// will expire.
-    pub(crate) fn describe(&self, base: &Base) -> Result<(), ArchiveError> {
+    /// Writes the first manifest of a base. It inherits the record of packed blocks from the other
+    /// manifests, which will expire.
+    pub(crate) fn put_first_manifest(&self, base: &Base) -> Result<(), ArchiveError> {
         self.put_manifest(&self.bases(&mut Vec::new())?.manifest_for(base))
     }
 
@@ -413,7 +445,8 @@ impl Archive {
         self.read(self.store.download(&base.name())?, take)
     }
 
-    /// Stores verified, consecutive blocks of one timeline, which end at `position`. There is at least one.
+    /// Stores verified, consecutive blocks of one timeline, which end at `position`. There is at
+    /// least one.
     pub(crate) fn put_segment(
         &self,
         position: &ChainEndSummary,
@@ -434,11 +467,11 @@ impl Archive {
             let (position, blocks): (Vec<u8>, Vec<ServedBlock>) = borsh::from_slice(&bytes).ok()?;
             let position = serde_json::from_slice(&position).ok()?;
             let segment = segment_of(&position, &blocks);
-            let is_whole = blocks
+            let is_consecutive = blocks
                 .iter()
                 .map(|block| block.proof.height().0)
                 .eq(segment.first.0..=segment.last.0);
-            (is_whole && segment.name() == name).then_some((position, blocks))
+            (is_consecutive && segment.name() == name).then_some((position, blocks))
         };
         decode()
             .ok_or_else(|| ArchiveError::damaged(&name, "it does not hold the blocks in its name"))
@@ -452,13 +485,18 @@ impl Archive {
         let downloads = self
             .store
             .downloads(route.legs.iter().map(|(segment, _)| segment.name()));
-        let mut done = route.base.height();
+
+        // Segments may overlap, so each leg starts above the end of the previous leg.
+        let mut previous_end = route.base.height();
         downloads
             .zip(&route.legs)
             .map(move |(download, (_, last))| {
-                let wanted = std::mem::replace(&mut done, *last).next()..=*last;
-                let blocks = self.read_segment(download?)?.1.into_iter();
+                let wanted = previous_end.next()..=*last;
+                previous_end = *last;
+
+                let (_, blocks) = self.read_segment(download?)?;
                 Ok(blocks
+                    .into_iter()
                     .filter(|block| wanted.contains(&block.proof.height()))
                     .map(Into::into)
                     .collect())
@@ -495,7 +533,8 @@ impl Archive {
         Ok(catalog)
     }
 
-    /// Streams the segments whose names sort after `after`: by timeline, and then by their last block.
+    /// Streams the segments whose names sort after `after`: by timeline, and then by their last
+    /// block.
     pub(crate) fn segments(
         &self,
         after: Option<&str>,
@@ -523,8 +562,9 @@ impl Archive {
         names.filter_map(move |name| name.map(parse).transpose())
     }
 
-    /// Visits a timeline's segments that end at `from` or above, in batches, while `visit` returns true.
-    pub(crate) fn batches(
+    /// Passes a timeline's segments that end at `from` or above to `visit`, in batches. Stops when
+    /// `visit` returns false.
+    pub(crate) fn visit_segment_batches(
         &self,
         timeline: TimelineId,
         from: Height,
@@ -533,8 +573,10 @@ impl Archive {
         let stem = timeline.stem(from);
         let mut segments = self.segments(Some(&stem));
         loop {
-            let mut batch: Vec<Segment> =
-                segments.by_ref().take(BATCH).collect::<Result<_, _>>()?;
+            let mut batch: Vec<Segment> = segments
+                .by_ref()
+                .take(MAX_NAMES_IN_MEMORY)
+                .collect::<Result<_, _>>()?;
             batch.retain(|segment| segment.timeline == timeline);
             if batch.is_empty() || !visit(batch)? {
                 return Ok(());
@@ -559,9 +601,9 @@ impl Archive {
             catalog.merge(segment?);
         }
         for name in self.store.list(PACKS, None) {
-            Pack::parse(&name?)
-                .into_iter()
-                .for_each(|pack| catalog.merge_pack(pack));
+            if let Some(pack) = Pack::parse(&name?) {
+                catalog.merge_pack(pack);
+            }
         }
         Ok(catalog)
     }
@@ -576,10 +618,10 @@ impl Archive {
         Ok(catalog)
     }
 
-    /// Whether a timeline has a backup of the registry.
+    /// Returns whether a timeline has a backup of the registry.
     pub fn has_registry(&self, timeline: TimelineId) -> Result<bool, ArchiveError> {
         Ok(self
-            .registries()?
+            .registry_backups()?
             .keys()
             .any(|(other, _)| *other == timeline))
     }
@@ -588,8 +630,10 @@ impl Archive {
     /// one.
     fn newest_registry(&self) -> Result<Option<String>, ArchiveError> {
         let disowned = self.disowned(&mut Vec::new())?;
-        let mut all = self.registries()?.into_iter();
-        let newest = all.rfind(|((timeline, _), _)| !disowned.contains(timeline));
+        let newest = self
+            .registry_backups()?
+            .into_iter()
+            .rfind(|((timeline, _), _)| !disowned.contains(timeline));
         Ok(newest.map(|(_, name)| name))
     }
 
@@ -598,8 +642,8 @@ impl Archive {
         self.write_all(&timeline.mark(), timeline.mark().as_bytes())
     }
 
-    /// Writes the marks of the disowned timelines again, since Object Lock protects only recent
-    /// uploads. It leaves out that of the writer's own timeline, which an operator may be deleting.
+    /// Rewrites the marks of the disowned timelines, because S3 Object Lock protects only recent
+    /// uploads. Skips the mark of the writer's `own` timeline, which an operator may be deleting.
     pub fn renew_marks(&self, own: TimelineId) -> Result<(), ArchiveError> {
         let mut others = self.disowned(&mut Vec::new())?;
         others.remove(&own);
@@ -627,24 +671,26 @@ impl Archive {
         Ok(disowned)
     }
 
-    /// Whether [`Catalog::disowned`] would have a timeline. It needs no listing.
+    /// Returns whether a timeline is in [`Catalog::disowned`], without listing the archive.
     pub fn is_disowned(&self, timeline: TimelineId) -> Result<bool, ArchiveError> {
         if timeline == Timeline::ORIGINAL.into() {
             return Ok(false);
         }
+
         let name = timeline.mark();
         let mark = unless_lost(
             self.store
                 .download(&name)
                 .and_then(|download| self.read_all(download)),
         )?;
-        // A copy of another mark decrypts too.
+
+        // Check the content, because a copy of another timeline's mark would also decrypt.
         Ok(mark.is_some_and(|mark| mark == name.as_bytes()))
     }
 
-    /// Returns the proof of an archived block for which a node has shown another.
+    /// Returns the proof of an archived block that differs from a node's block at that height.
     pub(crate) fn fork(&self) -> MutexGuard<'_, Option<FinalityProof>> {
-        self.fork.lock()
+        self.fork_proof.lock()
     }
 
     /// Reads a segment; `None` if it is missing or damaged.
@@ -662,7 +708,8 @@ impl Archive {
         )
     }
 
-    /// Returns the timelines of a catalog, the latest last. Segments that it finds damaged move to `lost`.
+    /// Returns the timelines of a catalog, the latest last. Segments that it finds damaged move to
+    /// `lost`.
     pub fn branches(
         &self,
         catalog: &mut Catalog,
@@ -672,7 +719,7 @@ impl Archive {
             Ok(Branch {
                 id,
                 end,
-                newest: self.newest(catalog, id, lost)?,
+                newest: self.newest_readable_block(catalog, id, lost)?,
                 is_disowned: catalog.disowned.contains(&id),
             })
         };
@@ -683,7 +730,8 @@ impl Archive {
         branches
     }
 
-    fn newest(
+    /// Returns the end of a timeline's highest intact segment, or else of its highest base.
+    fn newest_readable_block(
         &self,
         catalog: &Catalog,
         timeline: TimelineId,
@@ -699,12 +747,13 @@ impl Archive {
         };
         let mut segments: Vec<&Segment> = catalog.segments.iter().filter(is_later).collect();
         segments.sort_by_key(|segment| segment.last);
+
         for segment in segments.into_iter().rev() {
-            match self
+            let read = self
                 .store
                 .download(&segment.name())
-                .and_then(|download| self.read_segment(download))
-            {
+                .and_then(|download| self.read_segment(download));
+            match read {
                 Err(error) if error.lost_object().is_some() => lost.push(error),
                 read => return Ok(Some(read?.0)),
             }
@@ -713,6 +762,7 @@ impl Archive {
     }
 }
 
+/// Turns a missing or damaged object into `None`, and keeps any other error.
 fn unless_lost<T>(read: Result<T, ArchiveError>) -> Result<Option<T>, ArchiveError> {
     match read {
         Err(error) if error.lost_object().is_some() => Ok(None),
@@ -739,7 +789,7 @@ fn json(value: &impl serde::Serialize) -> Vec<u8> {
     serde_json::to_vec(value).expect("plain data of ours is always JSON")
 }
 
-/// Copies what is read.
+/// A reader that writes everything it reads to `copy`.
 struct Tee<'a> {
     reader: &'a mut dyn Read,
     copy: &'a mut dyn Write,
@@ -752,13 +802,13 @@ impl Read for Tee<'_> {
     }
 }
 
-/// Remembers a failed read.
-struct Watched<R> {
+/// A reader that remembers whether any read has failed.
+struct FailureTrackingReader<R> {
     reader: R,
     has_failed: bool,
 }
 
-impl<R: Read> Read for Watched<R> {
+impl<R: Read> Read for FailureTrackingReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.reader
             .read(buffer)

@@ -19,25 +19,28 @@ pub(crate) const BASES: &str = "bases";
 pub(crate) const BLOCKS: &str = "blocks";
 pub(crate) const DISOWNED: &str = disowned::DIRECTORY;
 pub(crate) const PACKS: &str = "packs";
-/// Heights whose segments share a directory.
+/// The number of consecutive heights whose segments share a directory, called a group.
 const GROUP_BLOCKS: u64 = 10_000;
-/// The first directory whose number outgrows its 8 digits. From here on, a letter and more digits keep the names in order.
+/// The first group whose number outgrows 8 digits. From here on, a letter and more digits keep the
+/// names in order.
 const FIRST_WIDE_GROUP: u64 = 100_000_000;
-/// Digits of a height in a name. The upper limit leaves room above the highest origin, and rules out an overflow.
+/// The number of digits of a height in a name. The upper limit leaves room above the highest origin
+/// (the height of a genesis block), and rules out an overflow.
 const HEIGHT_DIGITS: RangeInclusive<usize> = 12..=16;
 
-/// A timeline as the names of objects have it. Later ones sort higher.
+/// Identifies a timeline in the names of objects. Later timelines sort higher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TimelineId {
-    /// Its number.
+    /// The timeline's number, which is its first epoch.
     pub epoch: Epoch,
-    /// The start of its record's hash, which separates two restarts with one number.
-    record: u64,
+    /// The first bytes of the hash of its first epoch record. They distinguish two restarts that
+    /// have the same number.
+    record_hash_prefix: u64,
 }
 
 impl From<Timeline> for TimelineId {
     fn from(timeline: Timeline) -> Self {
-        let record = timeline
+        let record_hash_prefix = timeline
             .first_record_hash
             .0
             .first_chunk()
@@ -45,7 +48,7 @@ impl From<Timeline> for TimelineId {
             .map_or(0, u64::from_be_bytes);
         Self {
             epoch: timeline.first_epoch,
-            record,
+            record_hash_prefix,
         }
     }
 }
@@ -56,7 +59,7 @@ impl TimelineId {
         let (epoch, record) = text.split_once('-')?;
         Some(Self {
             epoch: Epoch(epoch.parse().ok()?),
-            record: u64::from_str_radix(record, 16).ok()?,
+            record_hash_prefix: u64::from_str_radix(record, 16).ok()?,
         })
     }
 
@@ -65,12 +68,14 @@ impl TimelineId {
         disowned::mark(self)
     }
 
+    /// Parses the name that [`Self::mark`] returns.
     pub(crate) fn of_mark(name: &str) -> Option<Self> {
         let (_, file) = name.split_once('/')?;
         Self::parse(file.strip_suffix(".age")?).filter(|timeline| timeline.mark() == name)
     }
 
-    /// Returns the start of the names of the segments that end at a height. Names sort by that height.
+    /// Returns the start of the names of the segments that end at a height. Names sort by that
+    /// height.
     pub(crate) fn stem(self, Height(last): Height) -> String {
         match last / GROUP_BLOCKS {
             group @ ..FIRST_WIDE_GROUP => format!("{BLOCKS}/{self}/{group:08}/{last:012}"),
@@ -81,12 +86,13 @@ impl TimelineId {
 
 impl fmt::Display for TimelineId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = disowned::timeline_name(self.epoch, format_args!("{:016x}", self.record));
+        let name =
+            disowned::timeline_name(self.epoch, format_args!("{:016x}", self.record_hash_prefix));
         f.write_str(&name)
     }
 }
 
-/// Consecutive blocks of one timeline. Those of two writers may overlap.
+/// Consecutive blocks of one timeline. The segments of two writers may overlap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Segment {
     /// The timeline.
@@ -115,27 +121,30 @@ impl Segment {
         BlockRanges::of(self.first, self.last)
     }
 
-    /// Returns its last block that belongs to a chain, if its first one does.
+    /// Returns the segment's last block that belongs to the chain on `line`, or `None` if even its
+    /// first block does not.
     fn end_on(&self, line: &TimelineAncestry) -> Option<Height> {
-        // Blocks above the start of a later timeline were abandoned.
-        let branches = line
+        // The blocks from the start of a later timeline on were abandoned.
+        let branch_points = line
             .0
             .iter()
-            .filter(|later| later.first_height > self.first);
-        let ends = branches.map(|later| Height(later.first_height.0 - 1));
-        (self.timeline == line.at(self.first).into()).then(|| ends.fold(self.last, Height::min))
+            .filter(|later| later.first_height > self.first)
+            .map(|later| Height(later.first_height.0 - 1));
+
+        let starts_on_line = self.timeline == line.at(self.first).into();
+        starts_on_line.then(|| branch_points.fold(self.last, Height::min))
     }
 
     pub(crate) fn parse(name: &str) -> Option<Self> {
-        Self::named(name).filter(|segment| segment.name() == name)
+        Self::parse_fields(name).filter(|segment| segment.name() == name)
     }
 
     /// Reads the name of a segment or pack, without checking its form.
-    fn named(name: &str) -> Option<Self> {
+    fn parse_fields(name: &str) -> Option<Self> {
         let mut parts = name.strip_suffix(".age")?.split('/');
         let timeline = TimelineId::parse(parts.nth(1)?)?;
         let mut fields = parts.next_back()?.split('-');
-        let mut height = || {
+        let mut next_height = || {
             fields
                 .next()
                 .filter(|digits| HEIGHT_DIGITS.contains(&digits.len()))?
@@ -143,7 +152,9 @@ impl Segment {
                 .ok()
                 .map(Height)
         };
-        let (last, first) = (height()?, height()?);
+
+        let last = next_height()?;
+        let first = next_height()?;
         let segment = Self {
             timeline,
             first,
@@ -154,7 +165,8 @@ impl Segment {
     }
 }
 
-/// Consecutive blocks of one timeline with their receipts and revert reasons. Packs never expire, and may overlap.
+/// Consecutive blocks of one timeline with their receipts and revert reasons. Packs never expire,
+/// and may overlap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pack(pub Segment);
 
@@ -176,7 +188,7 @@ impl Pack {
     }
 
     pub(crate) fn parse(name: &str) -> Option<Self> {
-        Segment::named(name)
+        Segment::parse_fields(name)
             .map(Self)
             .filter(|pack| pack.name() == name)
     }
@@ -193,7 +205,7 @@ impl Pack {
 /// A snapshot from which a restore can start.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Base {
-    /// What the names of its objects share.
+    /// The ID in the names of its snapshot and its manifest.
     pub id: String,
     /// When it was started, seconds since 1970.
     pub taken: u64,
@@ -293,17 +305,17 @@ impl Catalog {
 
     /// Returns each timeline with its highest block, whether or not a route leads there.
     pub fn ends(&self) -> BTreeMap<TimelineId, Height> {
-        let of_bases = self
+        let segment_ends = self
+            .segments
+            .iter()
+            .map(|segment| (segment.timeline, segment.last));
+        let base_ends = self
             .bases
             .iter()
             .map(|base| (base.timeline(), base.height()));
+
         let mut ends = BTreeMap::new();
-        for (timeline, height) in self
-            .segments
-            .iter()
-            .map(|segment| (segment.timeline, segment.last))
-            .chain(of_bases)
-        {
+        for (timeline, height) in segment_ends.chain(base_ends) {
             let end = ends.entry(timeline).or_insert(height);
             *end = height.max(*end);
         }
@@ -322,34 +334,39 @@ impl Catalog {
         live
     }
 
-    /// Whether a later live timeline, or one with the same number, may rest on any object of this
-    /// one.
+    /// Returns whether another live timeline has the same or a higher number, and so may depend on
+    /// any object of `timeline`.
     pub(crate) fn is_superseded(&self, timeline: TimelineId) -> bool {
         let live = self.live();
         // A timeline counts even if only a pack is left of it.
-        let of_packs = live.packs.iter().map(|Pack(pack)| pack.timeline);
-        let mut all = live.ends().into_keys().chain(of_packs);
-        all.any(|other| other != timeline && other.epoch >= timeline.epoch)
+        let pack_timelines = live.packs.iter().map(|Pack(pack)| pack.timeline);
+        live.ends()
+            .into_keys()
+            .chain(pack_timelines)
+            .any(|other| other != timeline && other.epoch >= timeline.epoch)
     }
 
-    /// Returns the heights at which disowned timelines may need the state of this one, in order to
-    /// execute their own blocks.
+    /// Returns the heights at which disowned timelines may need the state of `timeline`, in order
+    /// to execute their own blocks.
     pub(crate) fn disowned_branch_points(&self, timeline: TimelineId) -> Vec<Height> {
         let may_descend =
             |other: &&TimelineId| **other != timeline && other.epoch >= timeline.epoch;
         let later = || self.disowned.iter().filter(may_descend);
 
-        // One of them may rest on another, and so on the state at which that one has branched off.
+        // If any disowned timeline needs its parent's state, keep all branch points: the parent
+        // may be another disowned timeline, which needs the state at its own branch point.
         if !later().any(|other| self.needs_parent_state(*other)) {
             return Vec::new();
         }
-        let first_blocks = later().filter_map(|other| self.in_segments(*other).first());
-        first_blocks
+
+        later()
+            .filter_map(|other| self.in_segments(*other).first())
             .map(|first| Height(first.0.saturating_sub(1)))
             .collect()
     }
 
-    /// Whether a timeline has segments that none of its own bases and packs can stand in for.
+    /// Returns whether a timeline has segments that none of its own bases and packs can stand in
+    /// for.
     fn needs_parent_state(&self, timeline: TimelineId) -> bool {
         let archived = self.in_segments(timeline);
         let own_bases = self.bases.iter().filter(|base| base.timeline() == timeline);
@@ -369,7 +386,10 @@ impl Catalog {
 
     /// Returns the blocks in the segments of a timeline.
     pub(crate) fn in_segments(&self, timeline: TimelineId) -> BlockRanges {
-        let own = self.segments.iter().filter(|one| one.timeline == timeline);
+        let own = self
+            .segments
+            .iter()
+            .filter(|segment| segment.timeline == timeline);
         Vec::from_iter(own.map(|segment| [segment.first, segment.last])).into()
     }
 
@@ -383,7 +403,8 @@ impl Catalog {
         bases
     }
 
-    /// Returns the segments that continue a chain above a block without a gap, at most up to `target`.
+    /// Returns the segments that continue a chain above a block without a gap, at most up to
+    /// `target`.
     pub(crate) fn legs(
         &self,
         line: &TimelineAncestry,
@@ -393,6 +414,7 @@ impl Catalog {
         let is_later = |segment: &&Segment| segment.last > end;
         let mut segments: Vec<&Segment> = self.segments.iter().filter(is_later).collect();
         segments.sort_by_key(|segment| (segment.first, Reverse(segment.last)));
+
         let mut legs = Vec::new();
         for segment in segments {
             let last = segment.end_on(line).map_or(end, |last| last.min(target));
@@ -414,12 +436,12 @@ impl Catalog {
 
     /// Returns the route that comes nearest to `target`; of several, the shortest.
     pub fn route(&self, line: &TimelineAncestry, target: Height) -> Option<Route> {
-        let bases = self
-            .bases_of(line)
+        // Among equal routes, `max_by_key` returns the last, which starts at the highest base.
+        self.bases_of(line)
             .into_iter()
-            .filter(|base| base.height() <= target);
-        let routes = bases.map(|base| self.route_from(base, line, target));
-        routes.max_by_key(Route::end)
+            .filter(|base| base.height() <= target)
+            .map(|base| self.route_from(base, line, target))
+            .max_by_key(Route::end)
     }
 
     /// Returns the blocks of a chain that are in packs.
@@ -454,7 +476,8 @@ impl Catalog {
         }
     }
 
-    /// Returns what the manifest of the current timeline's newest base should say, if it says less.
+    /// Returns a new manifest for the current timeline's newest base, if the stored manifest lacks
+    /// some packed blocks.
     pub fn updated_manifest(&self, line: &TimelineAncestry) -> Option<Manifest> {
         let is_own = |base: &&Base| base.timeline() == line.current().into();
         let newest = self.bases_of(line).into_iter().rfind(is_own)?;
@@ -469,18 +492,20 @@ impl Catalog {
         self.manifests.push(manifest);
     }
 
-    /// Returns each base of a chain, the lowest first, with the segments that lead from it towards the next.
+    /// Returns each base of a chain, the lowest first, with the segments that lead from it towards
+    /// the next.
     pub fn stages(&self, line: &TimelineAncestry) -> Vec<Route> {
         let bases = self.bases_of(line);
         let ends = bases.iter().skip(1).map(|base| base.height());
-        let stages = bases.iter().zip(ends.chain([Self::LATEST]));
-        stages
+        bases
+            .iter()
+            .zip(ends.chain([Self::LATEST]))
             .map(|(base, end)| self.route_from(base, line, end))
             .collect()
     }
 
-    /// Returns what can bring back the blocks of a chain with their receipts: the packs, and each
-    /// base, by its ID, with the segments that can be executed on its state.
+    /// Returns the copies from which a chain's blocks and receipts can be restored: the packs, and
+    /// each base, by its ID, with the segments that can be executed on its state.
     pub fn copies(&self, line: &TimelineAncestry) -> BlockCopies<String> {
         let stages = self.stages(line).into_iter();
         let mut copies =
@@ -489,12 +514,12 @@ impl Catalog {
         copies
     }
 
-    /// Returns the blocks of a chain that can come back with their receipts.
+    /// Returns the blocks of a chain that can be restored with their receipts.
     pub fn history(&self, line: &TimelineAncestry) -> BlockRanges {
         self.copies(line).held_blocks()
     }
 
-    /// Returns the lowest block that comes back with block `end` of a chain.
+    /// Returns the lowest block that a restore of a chain to block `end` includes.
     pub fn oldest_block(&self, line: &TimelineAncestry, end: Height) -> Option<Height> {
         self.copies(line).oldest_restorable(end)
     }
@@ -503,10 +528,10 @@ impl Catalog {
     pub fn ranges(&self, line: &TimelineAncestry) -> Vec<RangeInclusive<Height>> {
         let mut ranges: Vec<RangeInclusive<Height>> = Vec::new();
         for base in self.bases_of(line) {
-            if ranges
+            let is_covered = ranges
                 .last()
-                .is_none_or(|range| !range.contains(&base.height()))
-            {
+                .is_some_and(|range| range.contains(&base.height()));
+            if !is_covered {
                 let adjacent = ranges.pop_if(|range| range.end().next() == base.height());
                 let first = adjacent.map_or(base.height(), |range| *range.start());
                 ranges.push(first..=self.route_from(base, line, Self::LATEST).end());
@@ -515,23 +540,32 @@ impl Catalog {
         ranges
     }
 
-    /// Returns the restorable heights on both sides of each gap that shows a lost segment of a chain's own timeline.
+    /// Returns the gaps between restorable heights that show a lost segment of a chain's current
+    /// timeline. Each is given as the restorable heights just below and just above it.
     pub fn breaks(&self, line: &TimelineAncestry) -> Vec<(Height, Height)> {
-        let (timeline, history) = (TimelineId::from(line.current()), self.history(line));
-        let is_break = |(good, next): &(Height, Height)| {
-            // Bases that were taken without --follow have no segments between them.
-            let mut later = self.segments.iter().filter(|segment| {
+        let timeline = TimelineId::from(line.current());
+        let history = self.history(line);
+
+        let is_break = |(below, above): &(Height, Height)| {
+            // A gap alone shows no loss: bases that were taken without --follow have no segments
+            // between them.
+            let mut segments_in_gap = self.segments.iter().filter(|segment| {
                 segment.timeline == timeline
-                    && segment.first > good.next()
-                    && segment.first <= *next
+                    && segment.first > below.next()
+                    && segment.first <= *above
             });
-            if !BlockRanges::of(*good, *next).without(&history).is_empty() {
-                return later.next().is_some();
+            let lacks_history = !BlockRanges::of(*below, *above).without(&history).is_empty();
+            if lacks_history {
+                return segments_in_gap.next().is_some();
             }
-            // Retention leaves a segment that reaches past a kept base, and may stop anywhere below the timeline's oldest base.
-            let is_own_below = |base: &Base| base.timeline() == timeline && base.height() <= *good;
-            self.bases.iter().any(is_own_below) && later.any(|segment| segment.last <= *next)
+
+            // Retention may have made the gap. It leaves a segment that reaches past a kept base,
+            // and may stop anywhere below the timeline's oldest base.
+            let is_own_below = |base: &Base| base.timeline() == timeline && base.height() <= *below;
+            self.bases.iter().any(is_own_below)
+                && segments_in_gap.any(|segment| segment.last <= *above)
         };
+
         let ranges = self.ranges(line);
         let gaps = ranges
             .windows(2)
@@ -552,6 +586,8 @@ impl Catalog {
             .filter(|segment| segment.timeline == timeline && segment.first <= target);
         let mut spans: Vec<_> = own.map(|segment| (segment.first, segment.last)).collect();
         spans.sort_unstable();
+
+        // The extra span just above `target` reveals a gap after the last segment.
         let mut gaps = Vec::new();
         for (first, last) in spans.into_iter().chain([(target.next(), target)]) {
             if first > end.next() {
@@ -562,18 +598,18 @@ impl Catalog {
         gaps
     }
 
-    /// Returns the route that a writer continues from nodes that hold the blocks from `oldest` on; `None` if it needs a new base.
-    /// It starts at the last base but one, so that a gap below the last base is filled too.
+    /// Returns the route that a writer continues, given that the nodes hold the blocks from
+    /// `oldest` on. Returns `None` if the writer needs a new base.
+    ///
+    /// Prefers the second newest base, so that a gap below the newest base is filled too.
     pub fn resume(&self, line: &TimelineAncestry, oldest: Height) -> Option<Route> {
-        let routes = self
-            .recent_bases(line)
+        self.recent_bases(line)
             .into_iter()
-            .map(|base| self.route_from(base, line, Self::LATEST));
-        routes
-            .into_iter()
+            .map(|base| self.route_from(base, line, Self::LATEST))
             .find(|route| route.end().next() >= oldest)
     }
 
+    /// Returns up to two newest bases of a chain, the lower first, both of the same timeline.
     pub(crate) fn recent_bases(&self, line: &TimelineAncestry) -> Vec<&Base> {
         let mut bases = self.bases_of(line);
         // Retention may have deleted the segments that lead here from a parent timeline.
@@ -582,8 +618,11 @@ impl Catalog {
         bases.split_off(bases.len().saturating_sub(2))
     }
 
-    /// Adds a segment, joined to the previous one if it continues that and no base lies between their ends. The result names no
-    /// objects, but has the same reach and the same expired heights as a full catalog, in an entry for each base and gap.
+    /// Adds a segment, and joins it to the previous entry if it continues that entry and no base
+    /// lies between their ends.
+    ///
+    /// Merged entries do not name real objects. They give the same restorable and expired heights
+    /// as a full catalog, with only one entry for each base and gap.
     pub fn merge(&mut self, segment: Segment) {
         let is_continued = |run: &mut Segment| {
             run.timeline == segment.timeline
@@ -599,7 +638,8 @@ impl Catalog {
         self.segments.push(Segment { first, ..segment });
     }
 
-    /// Adds a pack, joined to the previous one if it continues that. The result names no objects, but has the same blocks.
+    /// Adds a pack, and joins it to the previous entry if it continues that entry. Merged entries
+    /// do not name real objects, but cover the same blocks.
     pub fn merge_pack(&mut self, Pack(pack): Pack) {
         let is_continued = |Pack(run): &mut Pack| {
             run.timeline == pack.timeline && pack.first <= run.last.next() && run.last <= pack.last
@@ -611,8 +651,12 @@ impl Catalog {
 
     /// Forgets an object; returns whether it was known.
     pub fn remove(&mut self, name: &str) -> bool {
-        let count = |of: &Self| of.bases.len() + of.segments.len() + of.packs.len();
-        let (before, segment, pack) = (count(self), Segment::parse(name), Pack::parse(name));
+        let count =
+            |catalog: &Self| catalog.bases.len() + catalog.segments.len() + catalog.packs.len();
+        let before = count(self);
+        let segment = Segment::parse(name);
+        let pack = Pack::parse(name);
+
         self.bases.retain(|base| base.name() != name);
         self.segments.retain(|other| Some(*other) != segment);
         self.packs.retain(|other| Some(*other) != pack);

@@ -1,4 +1,5 @@
-//! Access to a bucket, under the names of AWS's tools: from a file, or else from variables.
+//! The credentials of a bucket, from a file or else from the environment. Settings have the same
+//! names as in AWS's tools.
 
 mod file;
 #[cfg(test)]
@@ -38,7 +39,8 @@ const PROFILE: &str = "AWS_PROFILE";
 const HTTPS_PROXY: &str = "HTTPS_PROXY";
 const NO_PROXY: &str = "NO_PROXY";
 const HTTP_PROXIES: [&str; 4] = ["HTTP_PROXY", "http_proxy", "ALL_PROXY", "all_proxy"];
-/// Variables that are taken together: from the file if it has any of them. The first group is the key.
+/// Groups of variables that must come from one source: the file if it sets any variable of the
+/// group, or else the environment. The first group is the access key.
 const GROUPS: [&[&str]; 7] = [
     &[KEY_ID, SECRET, TOKEN],
     &ENDPOINTS,
@@ -86,10 +88,10 @@ pub enum CredentialsError {
     Profile {
         /// The wanted profile.
         wanted: String,
-        /// Those in the file.
+        /// The profiles in the file.
         found: Vec<String>,
     },
-    /// A table does not have exactly one key.
+    /// A CSV file does not have exactly one key.
     #[error(
         "the credentials file is CSV, and must have exactly one row below its header, with as many columns"
     )]
@@ -111,14 +113,16 @@ type Values = BTreeMap<String, Zeroizing<String>>;
 /// The key, address, CA and proxy of a bucket, and where they came from.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Credentials {
-    values: Values,
-    variables: Values,
+    effective_values: Values,
+    /// The environment's values, kept for the next reading of the file.
+    environment_values: Values,
     /// The file, and a description of its form.
     file: Option<(PathBuf, &'static str)>,
 }
 
 impl Credentials {
-    /// Reads the file, if there is one, and takes what it lacks from variables. A key never mixes the two.
+    /// Reads the file, if there is one, and takes missing settings from the environment. With a
+    /// file, no part of the access key comes from the environment.
     ///
     /// # Errors
     /// When the file cannot be read.
@@ -128,10 +132,11 @@ impl Credentials {
     ) -> Result<Self, CredentialsError> {
         let names = GROUPS.into_iter().flatten();
         let variables = names.filter_map(|name| Some((name.to_string(), variable(name)?.into())));
-        let mut found = Self {
-            variables: variables.collect(),
+        let mut credentials = Self {
+            environment_values: variables.collect(),
             ..Self::default()
         };
+
         if let Some(path) = file {
             let text = user_file::read_up_to(path, MAX_FILE_BYTES).map_err(|cause| {
                 CredentialsError::File {
@@ -141,24 +146,30 @@ impl Credentials {
             })?;
             let profile = variable(PROFILE).filter(|name| !name.is_empty());
             let (values, form) = file::parse(&Zeroizing::new(text), profile.as_deref())?;
-            (found.values, found.file) = (values, Some((path.to_owned(), form)));
+            credentials.effective_values = values;
+            credentials.file = Some((path.to_owned(), form));
         }
+
+        // With a file, skip the first group, which is the access key.
         for group in GROUPS.into_iter().skip(file.is_some().into()) {
-            if found.first(group).is_none() {
-                let given = group.iter().filter_map(|name| {
-                    Some((name.to_string(), found.variables.get(*name)?.clone()))
+            if credentials.first(group).is_none() {
+                let from_environment = group.iter().filter_map(|name| {
+                    Some((
+                        name.to_string(),
+                        credentials.environment_values.get(*name)?.clone(),
+                    ))
                 });
-                found.values.extend(given);
+                credentials.effective_values.extend(from_environment);
             }
         }
-        Ok(found)
+        Ok(credentials)
     }
 
     /// Reads the file again, unless it is a pipe.
     pub(crate) fn read_again(&self) -> Result<Self, CredentialsError> {
         match &self.file {
             Some((path, _)) if path.is_file() => Self::read(Some(path), &|name| {
-                Some(self.variables.get(name)?.to_string())
+                Some(self.environment_values.get(name)?.to_string())
             }),
             _ => Ok(self.clone()),
         }
@@ -172,10 +183,11 @@ impl Credentials {
         self.builder(bucket).map(drop)
     }
 
+    /// Returns the value of the first of these variables that is set and not blank.
     fn first(&self, names: &[&str]) -> Option<&str> {
         names
             .iter()
-            .filter_map(|name| Some(self.values.get(*name)?.trim()))
+            .filter_map(|name| Some(self.effective_values.get(*name)?.trim()))
             .find(|value| !value.is_empty())
     }
 
@@ -189,7 +201,9 @@ impl Credentials {
             .map_err(CredentialsError::from)?
             .unwrap_or_default();
         let mut http = trusting(trust).connect_timeout(CONNECT_TIMEOUT);
-        // It may come from a settings file. Once a proxy is set, the client no longer reads any from the environment.
+
+        // Set the HTTPS proxy explicitly, because it may come from a settings file. The client then
+        // ignores all proxies in the environment, so set the HTTP proxy as well.
         if let Some(url) = self.first(&[HTTPS_PROXY]) {
             let secure =
                 Proxy::https(url).map_err(|_| CredentialsError::Invalid { name: HTTPS_PROXY })?;
@@ -201,6 +215,7 @@ impl Credentials {
                 http = http.proxy(proxy.no_proxy(NoProxy::from_string(&exceptions)));
             }
         }
+
         let connector = Connector(http.build().map_err(ArchiveError::storage)?);
         let retry = RetryConfig {
             max_retries: 0,
@@ -213,13 +228,17 @@ impl Credentials {
     }
 
     fn builder(&self, bucket: &Bucket) -> Result<AmazonS3Builder, CredentialsError> {
-        // The library panics at what does not fit into a header or URL.
-        let checked = |name, value: &str| match value.bytes().all(|byte| byte.is_ascii_graphic()) {
-            true => Ok(value.to_owned()),
-            false => Err(CredentialsError::Invalid { name }),
+        // `object_store` panics on a value that is not valid in a header or URL.
+        let checked = |name, value: &str| {
+            if value.bytes().all(|byte| byte.is_ascii_graphic()) {
+                Ok(value.to_owned())
+            } else {
+                Err(CredentialsError::Invalid { name })
+            }
         };
         let required = |name| match (self.first(&[name]), &self.file) {
-            // Left over from a syntax that the file's parser does not know. A secret may have such characters.
+            // Quotes and separators are left over from a syntax that the file's parser does not
+            // know. Check only the key ID, because a secret may contain such characters.
             (Some(value), _) if name == KEY_ID && value.contains(['"', '\'', ',', ';']) => {
                 Err(CredentialsError::Invalid { name })
             }
@@ -227,13 +246,16 @@ impl Credentials {
             (None, Some((_, form))) if name == KEY_ID => Err(CredentialsError::Form { form }),
             (None, _) => Err(CredentialsError::Lacking { name }),
         };
-        // Without a key, the library asks the metadata service.
-        let mut builder = match bucket.uses_instance_role {
-            true => AmazonS3Builder::from_env(),
-            false => AmazonS3Builder::new()
+
+        // Without a key, `object_store` asks the instance metadata service.
+        let mut builder = if bucket.uses_instance_role {
+            AmazonS3Builder::from_env()
+        } else {
+            AmazonS3Builder::new()
                 .with_access_key_id(required(KEY_ID)?)
-                .with_secret_access_key(required(SECRET)?),
+                .with_secret_access_key(required(SECRET)?)
         };
+
         if let Some(token) = self.first(&[TOKEN]) {
             builder = builder.with_token(checked(TOKEN, token)?);
         }
@@ -250,7 +272,7 @@ impl Credentials {
     }
 }
 
-/// Gives the library our client, which works in an image without CA certificates.
+/// Gives `object_store` our HTTP client, which works in an image without CA certificates.
 #[derive(Debug)]
 struct Connector(reqwest::Client);
 

@@ -13,7 +13,7 @@ pub enum ArchiveError {
     /// The credentials are incomplete.
     #[error(transparent)]
     Credentials(#[from] CredentialsError),
-    /// The server refuses them.
+    /// The server refuses the credentials.
     #[error(
         "access is denied to {name} ({answer}); check the credentials, their rights on the bucket, and this machine's clock"
     )]
@@ -35,15 +35,15 @@ pub enum ArchiveError {
     /// The server does not know the bucket.
     #[error("the bucket does not exist; check its name, or create it")]
     NoBucket,
-    /// Nothing was archived there.
+    /// The store holds no archive.
     #[error("there is no backup; check the path")]
     NoArchive,
-    /// The chain had an archive there.
+    /// The chain had an archive in this store, and the archive is gone.
     #[error(
         "this chain's archive was here, and is gone; mount its share, or bring it back. If it is lost, run `axolotl backup start-over`"
     )]
     Vanished,
-    /// The chain had another archive there.
+    /// The chain had a different archive in this store.
     #[error(
         "this is not the archive that this chain had here; mount its share, or bring it back. To use this one, run `axolotl backup start-over`"
     )]
@@ -70,17 +70,17 @@ pub enum ArchiveError {
         /// What the line is.
         form: &'static str,
     },
-    /// A later release wrote it.
+    /// A later release wrote the archive.
     #[error("the archive has a newer format; use the release that wrote it")]
     Version,
-    /// It is the archive of another chain.
+    /// The archive belongs to another chain.
     #[error(
         "it is the archive of another chain (genesis {found}, not {expected}); give each chain its own directory or prefix"
     )]
     OtherChain {
         /// The archive's genesis hash.
         found: Hash,
-        /// This chain's.
+        /// This chain's genesis hash.
         expected: Hash,
     },
     /// An object is gone.
@@ -94,21 +94,22 @@ pub enum ArchiveError {
     Damaged {
         /// Its name.
         name: String,
-        /// How that showed.
+        /// How the damage showed.
         cause: String,
     },
-    /// It holds another block than the node.
+    /// The archive and the node hold different blocks at this height.
     #[error(
         "the node's block {0} differs from the archived one, so the chain has forked; keep this archive and all disks"
     )]
     Forked(Height),
-    /// It holds blocks that the node lacks.
+    /// The archive holds blocks that the node lacks.
     #[error("the archive has later blocks than the node, which lags or is an old copy")]
     Ahead,
-    /// A base has run out of parts. The next one in this store has larger parts.
+    /// The multipart upload of a base has run out of parts. This store's next base uses larger
+    /// parts.
     #[error("the base snapshot is too large for the part size of its upload")]
     PartsTooSmall,
-    /// The directory's disk takes no more.
+    /// The directory's disk is nearly full.
     #[error(
         "the disk is nearly full: {:.1} MB are left, and a backup leaves {:.1} MB free. Add space, or lower BACKUP_KEEP (--keep) and \
          restart; at 1, only space helps. Do not delete files of the archive",
@@ -157,7 +158,8 @@ impl ArchiveError {
         }
     }
 
-    /// Returns the object that is missing or damaged, if that is the error. Others may stand in for it.
+    /// Returns the object that is missing or damaged, if that is the error. Others may stand in for
+    /// it.
     pub fn lost_object(&self) -> Option<&str> {
         match self {
             Self::Missing { name } | Self::Damaged { name, .. } => Some(name),
@@ -165,7 +167,7 @@ impl ArchiveError {
         }
     }
 
-    /// Whether it shows that no block of the chain can be restored from there.
+    /// Returns whether the error shows that no block of the chain can be restored from this store.
     pub fn is_total_loss(&self) -> bool {
         matches!(
             self,
@@ -177,7 +179,7 @@ impl ArchiveError {
         ) || self.lost_object() == Some(KEY)
     }
 
-    /// Whether it may pass without a person.
+    /// Returns whether the error may clear without an operator's action.
     pub fn is_transient(&self) -> bool {
         matches!(
             self,

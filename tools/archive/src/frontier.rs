@@ -1,4 +1,5 @@
-//! The archive as a witness of the [frontier](axolotl_common::frontier): where it ends, and whether it contradicts a node.
+//! The archive as a witness of the [frontier](axolotl_common::frontier): where it ends, and whether
+//! it contradicts a node.
 //!
 //! Anybody with the bucket's keys can make up a name, so only decrypted objects count.
 
@@ -9,16 +10,18 @@ use axolotl_common::{CommitCertificate, Epoch, Hash, Height, registry_api::Backu
 
 use crate::{Archive, ArchiveError, Segment, TimelineId, catalog::BLOCKS};
 
-/// Follows the end of an archive. After the first look, the work depends only on what others have written since.
+/// Follows the end of an archive. After the first [`Self::look`], the cost depends only on what
+/// other processes have written since.
 pub struct FrontierWatch {
     archive: Arc<Archive>,
-    newest: Option<ChainEndSummary>,
+    newest_position: Option<ChainEndSummary>,
     /// The last report, and the registry's epoch that it was made for.
-    report: Option<(Epoch, BackupArchiveEnd)>,
+    last_report: Option<(Epoch, BackupArchiveEnd)>,
     /// Whether this process has archived blocks that no report includes.
-    has_skipped: bool,
+    has_skipped_blocks: bool,
 }
 
+/// Returns the key by which positions are ordered.
 fn rank(position: &ChainEndSummary) -> (TimelineId, Height, Epoch) {
     (
         position.timelines.current().into(),
@@ -32,39 +35,41 @@ impl FrontierWatch {
     pub fn new(archive: Arc<Archive>) -> Self {
         Self {
             archive,
-            newest: None,
-            report: None,
-            has_skipped: false,
+            newest_position: None,
+            last_report: None,
+            has_skipped_blocks: false,
         }
     }
 
     /// Returns the latest timeline that was found.
     pub fn timeline(&self) -> Option<TimelineId> {
-        self.newest.as_ref().map(|newest| rank(newest).0)
+        self.newest_position.as_ref().map(|newest| rank(newest).0)
     }
 
     /// Returns the timelines that lead to the latest one.
     pub fn line(&self) -> Option<&TimelineAncestry> {
-        self.newest.as_ref().map(|newest| &newest.timelines)
+        self.newest_position
+            .as_ref()
+            .map(|newest| &newest.timelines)
     }
 
     /// Lets the next look skip everything up to a position that this process has archived.
     pub fn skip_to(&mut self, position: &ChainEndSummary) {
-        self.has_skipped = true;
+        self.has_skipped_blocks = true;
         self.note(position);
     }
 
-    /// Includes the skipped blocks in the next report. An archiver on another machine outlives a revert of the site, and must then
-    /// testify to what it wrote itself.
+    /// Includes the skipped blocks in the next report. An archiver on another machine survives
+    /// when the site is reverted to an earlier state, and must then report its own blocks too.
     pub fn rewind(&mut self) {
-        if self.has_skipped {
+        if self.has_skipped_blocks {
             *self = Self::new(Arc::clone(&self.archive));
         }
     }
 
     fn note(&mut self, position: &ChainEndSummary) {
-        if Some(rank(position)) > self.newest.as_ref().map(rank) {
-            self.newest = Some(position.clone());
+        if Some(rank(position)) > self.newest_position.as_ref().map(rank) {
+            self.newest_position = Some(position.clone());
         }
     }
 
@@ -77,58 +82,70 @@ impl FrontierWatch {
             return Ok(false);
         };
         self.archive.disown(timeline)?;
-        (self.newest, self.report) = (None, None);
+        self.newest_position = None;
+        self.last_report = None;
         Ok(true)
     }
 
-    /// Returns where the archive ends, apart from skipped blocks. `epoch` is the registry's.
+    /// Returns where the archive ends, apart from skipped blocks. `epoch` is the registry's epoch.
     ///
     /// # Errors
     /// When the storage fails.
     pub fn look(&mut self, epoch: Epoch) -> Result<BackupArchiveEnd, ArchiveError> {
-        let before = self.newest.clone();
+        let before = self.newest_position.clone();
         let found = self.find(epoch);
-        // Otherwise the next look would skip what this one has found and not reported.
-        let mut end = found.inspect_err(|_| self.newest = before)?;
-        self.report = Some((epoch, end.clone()));
+        // Roll back on failure, or the next call would skip blocks that were never reported.
+        let mut end = found.inspect_err(|_| self.newest_position = before)?;
+        self.last_report = Some((epoch, end.clone()));
+
         if let Some(proof) = &*self.archive.fork() {
-            (end.differs_from_nodes_at_height, end.certificate) =
-                (Some(proof.height()), proof.certificate().cloned());
+            end.differs_from_nodes_at_height = Some(proof.height());
+            end.certificate = proof.certificate().cloned();
         }
         Ok(end)
     }
 
     fn find(&mut self, epoch: Epoch) -> Result<BackupArchiveEnd, ArchiveError> {
-        let before = self.newest.as_ref().map(rank);
-        if self.report.is_none() {
+        let before = self.newest_position.as_ref().map(rank);
+        if self.last_report.is_none() {
             for base in self.archive.bases(&mut Vec::new())?.live().bases {
                 self.note(&base.holdings.chain_end);
             }
         }
-        let last = self.read_newest_segment()?;
+        let last_certificate = self.read_newest_segment()?;
+
+        // Repeat the last report if nothing newer was found.
         let Some(newest) = self
-            .newest
+            .newest_position
             .as_ref()
             .filter(|newest| Some(rank(newest)) != before)
         else {
-            return Ok(self.report.clone().unwrap_or_default().1);
+            return Ok(self.last_report.clone().unwrap_or_default().1);
         };
-        let last = last.filter(|last| last.epoch == newest.epoch);
-        let is_later = |at: Epoch| at > epoch;
-        let exposing = match &self.report {
-            _ if last.is_some() && !is_later(newest.epoch) => BackupArchiveEnd {
+
+        // Choose the certificate that would expose a chain that was reverted to an earlier state.
+        let last_certificate =
+            last_certificate.filter(|certificate| certificate.epoch == newest.epoch);
+        let is_later = |other: Epoch| other > epoch;
+        let evidence = match &self.last_report {
+            _ if last_certificate.is_some() && !is_later(newest.epoch) => BackupArchiveEnd {
                 timeline: rank(newest).0.epoch,
-                certificate: last.clone(),
+                certificate: last_certificate.clone(),
                 ..BackupArchiveEnd::default()
             },
-            // The search lists the whole archive, and the end of an ended epoch does not change.
-            Some((asked, end))
-                if *asked == epoch && end.frontier.is_some_and(|known| is_later(known.epoch)) =>
+            // Reuse the last result: the search lists the whole archive, and the end of a finished
+            // epoch does not change.
+            Some((reported_epoch, end))
+                if *reported_epoch == epoch
+                    && end
+                        .frontier
+                        .is_some_and(|frontier| is_later(frontier.epoch)) =>
             {
                 end.clone()
             }
             _ => end_of_epoch(&self.archive, epoch)?,
         };
+
         Ok(BackupArchiveEnd {
             frontier: Some(newest.frontier()),
             frontier_validators: newest
@@ -136,35 +153,40 @@ impl FrontierWatch {
                 .iter()
                 .map(|member| member.public_key)
                 .collect(),
-            frontier_certificate: last,
-            ..exposing
+            frontier_certificate: last_certificate,
+            ..evidence
         })
     }
 
-    /// Notes the last intact segment that ends at or above the newest position, and returns the certificate of its last block.
+    /// Notes the last intact segment that ends at or above the newest position, and returns the
+    /// certificate of its last block.
     fn read_newest_segment(&mut self) -> Result<Option<CommitCertificate>, ArchiveError> {
         // A base has no certificate, so the first look also reads the segment that ends with it.
-        let above = u64::from(self.report.is_some());
+        let height_offset = u64::from(self.last_report.is_some());
         let mut after = self
-            .newest
+            .newest_position
             .as_ref()
-            .map(|newest| rank(newest).0.stem(Height(newest.height.0 + above)));
-        let (mut later, mut accepted) = (Vec::new(), self.timeline());
+            .map(|newest| rank(newest).0.stem(Height(newest.height.0 + height_offset)));
+
+        let mut candidates = Vec::new();
+        let mut live_timeline = self.timeline();
         'listing: loop {
             for segment in self.archive.segments(after.clone().as_deref()) {
                 let segment = segment?;
-                if Some(segment.timeline) != accepted
+                if Some(segment.timeline) != live_timeline
                     && self.archive.is_disowned(segment.timeline)?
                 {
+                    // Restart the listing past this timeline: "z" sorts after all its segments.
                     after = Some(format!("{BLOCKS}/{}/z", segment.timeline));
                     continue 'listing;
                 }
-                accepted = Some(segment.timeline);
-                later.push(segment);
+                live_timeline = Some(segment.timeline);
+                candidates.push(segment);
             }
             break;
         }
-        for segment in later.iter().rev() {
+
+        for segment in candidates.iter().rev() {
             if let Some((position, blocks)) = self.archive.intact_segment(segment)? {
                 self.note(&position);
                 return Ok(blocks
@@ -176,19 +198,26 @@ impl FrontierWatch {
     }
 }
 
-/// Returns the certificate that best exposes an old copy of a chain in this epoch: the last that its validators signed, or else
-/// the first of their successors. Unless the chain is such a copy, the work does not grow with it.
+/// Returns the certificate that best shows whether a chain in `epoch` is an old copy, that is, was
+/// reverted to an earlier state. This is the last certificate of that epoch's validators, or else
+/// the first of their successors.
+///
+/// The cost grows with the length of the chain only if the chain is an old copy.
 fn end_of_epoch(archive: &Archive, epoch: Epoch) -> Result<BackupArchiveEnd, ArchiveError> {
     let bases = archive.bases(&mut Vec::new())?.live().bases;
     let bases = bases.iter().filter(|base| base.timeline().epoch <= epoch);
     let Some(base) = bases.max_by_key(|base| (base.timeline(), base.height())) else {
         return Ok(BackupArchiveEnd::default());
     };
+
     let position = &base.holdings.chain_end;
-    let catalog = match position.epoch > epoch {
-        true => archive.catalog(&mut Vec::new())?,
-        false => archive.recent(&position.timelines)?,
+    let catalog = if position.epoch > epoch {
+        archive.catalog(&mut Vec::new())?
+    } else {
+        archive.recent(&position.timelines)?
     };
+
+    // Keep only the segments of the latest timeline that started in `epoch` or before.
     let mut segments = catalog.live().segments;
     let timelines = segments.iter().map(|segment| segment.timeline.epoch);
     let timeline = timelines
@@ -197,29 +226,35 @@ fn end_of_epoch(archive: &Archive, epoch: Epoch) -> Result<BackupArchiveEnd, Arc
         .unwrap_or_default();
     segments.retain(|segment| segment.timeline.epoch == timeline);
     segments.sort_by_key(|segment| segment.last);
-    // A binary search that looks at the end first.
-    let (mut own, mut later, mut place) = (None, None, segments.len().saturating_sub(1));
-    while let Some(segment) = segments.get(place) {
-        let (ours, theirs): (Vec<_>, Vec<_>) = archive
+
+    // Binary search for the end of `epoch`, starting with the last segment.
+    let mut last_up_to_epoch = None;
+    let mut first_after_epoch = None;
+    let mut index = segments.len().saturating_sub(1);
+    while let Some(segment) = segments.get(index) {
+        let (up_to_epoch, after_epoch): (Vec<_>, Vec<_>) = archive
             .intact_segment(segment)?
             .into_iter()
             .flat_map(|(_, blocks)| blocks)
             .filter_map(|block| block.proof.certificate().cloned())
-            .partition(|one| one.epoch <= epoch);
-        if let Some(last) = ours.into_iter().next_back() {
-            own = Some(last);
-            segments.drain(..=place);
-        } else if let Some(first) = theirs.into_iter().next() {
-            later = Some(first);
-            segments.truncate(place);
+            .partition(|certificate| certificate.epoch <= epoch);
+
+        if let Some(last) = up_to_epoch.into_iter().next_back() {
+            last_up_to_epoch = Some(last);
+            segments.drain(..=index);
+        } else if let Some(first) = after_epoch.into_iter().next() {
+            first_after_epoch = Some(first);
+            segments.truncate(index);
         } else {
-            segments.remove(place);
+            // The segment is lost, or has no certificate.
+            segments.remove(index);
         }
-        place = segments.len() / 2;
+        index = segments.len() / 2;
     }
+
     Ok(BackupArchiveEnd {
         timeline,
-        certificate: own.or(later),
+        certificate: last_up_to_epoch.or(first_after_epoch),
         ..BackupArchiveEnd::default()
     })
 }
@@ -233,35 +268,38 @@ pub fn compare(archive: &Archive, position: &ChainEndSummary) -> Result<(), Arch
     compare_blocks(archive, timeline, position.height, &[position.hash]).map(drop)
 }
 
-/// Compares consecutive blocks from `first` on with those that a timeline has already. Returns the first intact segment that reaches
-/// beyond them.
+/// Compares consecutive blocks from `first` on with those that a timeline has already. Returns the
+/// first intact segment that reaches beyond them.
 pub(crate) fn compare_blocks(
     archive: &Archive,
     timeline: TimelineId,
     first: Height,
     hashes: &[Hash],
 ) -> Result<Option<Segment>, ArchiveError> {
-    let own = |height: Height| {
+    let expected_hash = |height: Height| {
         hashes
             .get(usize::try_from(height.0.checked_sub(first.0)?).ok()?)
             .copied()
     };
+
     for name in archive
         .store
         .list(&format!("{BLOCKS}/{timeline}"), Some(&timeline.stem(first)))
     {
-        let Some(segment) =
-            Segment::parse(&name?).filter(|segment| own(segment.last) != Some(segment.hash))
+        // A segment with the expected hash in its name agrees, and need not be read.
+        let Some(segment) = Segment::parse(&name?)
+            .filter(|segment| expected_hash(segment.last) != Some(segment.hash))
         else {
             continue;
         };
         let Some((_, blocks)) = archive.intact_segment(&segment)? else {
             continue;
         };
-        let mut proofs = blocks.into_iter().map(|block| block.proof);
-        if let Some(proof) =
-            proofs.find(|proof| own(proof.height()).is_some_and(|hash| Some(hash) != proof.block()))
-        {
+
+        let conflicting_proof = blocks.into_iter().map(|block| block.proof).find(|proof| {
+            expected_hash(proof.height()).is_some_and(|hash| Some(hash) != proof.block())
+        });
+        if let Some(proof) = conflicting_proof {
             return Err(ArchiveError::Forked(archive.fork().insert(proof).height()));
         }
         return Ok(Some(segment));

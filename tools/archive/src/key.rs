@@ -1,7 +1,7 @@
 //! Encrypts and compresses objects.
 //!
-//! The password protects an age identity, so scrypt runs once and not for each object. The identity's public half is never
-//! stored: who lacks the password cannot forge an object either.
+//! The password protects an age identity, so scrypt runs once and not for each object. The
+//! identity's public half is never stored, so nobody can forge an object without the password.
 
 use std::{
     io::{self, Read, Write},
@@ -25,20 +25,23 @@ const HEADING: &str = "# axolotl archive 1";
 const GENESIS: &str = "# genesis ";
 /// log2 of scrypt's N, which takes 64 MiB. The archiver shares the registry's container.
 const WORK_FACTOR: u8 = 16;
-/// What the `age` program uses, with which users may change the password.
+/// The work factor of the `age` program, which users may run to change the password.
 const MAX_WORK_FACTOR: u8 = 18;
 
-/// Refuses a line that only precedes the secret in its file. A generated password may start with `#`, but has no spaces.
+/// Refuses a password that looks like a line above the real secret in the password file. A
+/// generated password may start with `#`, but it has no spaces, unlike a comment.
 ///
 /// # Errors
 /// When the line is a PEM heading or a comment.
 pub fn check_new_password(password: &str) -> Result<(), ArchiveError> {
     let line = password.trim();
-    let is_marked = line.starts_with(['#', ';']) || line.starts_with("//");
-    let is_rule = line.chars().all(|c| "#;/-=*".contains(c));
+    let has_comment_marker = line.starts_with(['#', ';']) || line.starts_with("//");
+    let is_divider = line.chars().all(|c| "#;/-=*".contains(c));
+    let is_comment = has_comment_marker && (is_divider || line.contains(char::is_whitespace));
+
     let form = if line.starts_with("-----BEGIN ") {
         "a PEM heading"
-    } else if is_marked && (is_rule || line.contains(char::is_whitespace)) {
+    } else if is_comment {
         "a comment"
     } else {
         return Ok(());
@@ -55,12 +58,15 @@ fn wrong_password(password: &str) -> ArchiveError {
     ArchiveError::MisreadPassword { fault }
 }
 
-/// Whether `found` is a damaged copy of a key's object. Encrypting the key again changes both its salt and its last tag.
+/// Returns whether `found`, which differs from `intact`, is a damaged copy of `key.age` and not a
+/// re-encrypted key. Re-encrypting changes both the salt and the last authentication tag.
 pub(crate) fn is_damaged_copy(found: &[u8], intact: &[u8]) -> bool {
     const SALT_END: usize = "age-encryption.org/v1\n-> scrypt ".len() + 22;
-    !Decryptor::new(found).is_ok_and(|file| file.is_scrypt())
-        || found.first_chunk::<SALT_END>() == intact.first_chunk()
-        || found.last_chunk::<16>() == intact.last_chunk()
+
+    let has_valid_header = Decryptor::new(found).is_ok_and(|file| file.is_scrypt());
+    let has_same_salt = found.first_chunk::<SALT_END>() == intact.first_chunk();
+    let has_same_tag = found.last_chunk::<16>() == intact.last_chunk();
+    !has_valid_header || has_same_salt || has_same_tag
 }
 
 /// The key of one chain's archive.
@@ -81,6 +87,7 @@ impl Key {
             "{HEADING}\n{GENESIS}{genesis}\n{}\n",
             secret.expose_secret()
         ));
+
         let mut recipient = scrypt::Recipient::new(password.into());
         recipient.set_work_factor(WORK_FACTOR);
         age::encrypt(&recipient, text.as_bytes()).expect("writing to a Vec does not fail")
@@ -96,6 +103,7 @@ impl Key {
                 error => ArchiveError::damaged(KEY, error),
             },
         )?);
+
         let parse = || {
             let (genesis, identity) = str::from_utf8(&text)
                 .ok()?
@@ -109,7 +117,7 @@ impl Key {
         parse().ok_or(ArchiveError::Version)
     }
 
-    /// Returns a value that tells this key from others, and outlasts a change of the password.
+    /// Returns a value that identifies this key, and survives a change of the password.
     pub(crate) fn fingerprint(&self) -> Hash {
         Hash::sha256(format!("{HEADING}\n{}", self.identity.to_public()).as_bytes())
     }
@@ -127,14 +135,15 @@ impl Key {
 
     pub(crate) fn reader<R: Read>(&self, object: R) -> Result<impl Read, DecryptError> {
         let plain = Decryptor::new(object)?.decrypt(iter::once(&self.identity as _))?;
-        Ok(FrameDecoder::new(Whole(plain)))
+        Ok(FrameDecoder::new(TruncationGuard(plain)))
     }
 }
 
-/// Reports a cut age file as invalid, since the LZ4 decoder takes an unexpected end for the end of its data.
-struct Whole<R>(R);
+/// Reports a truncated age file as invalid data. The LZ4 decoder would mistake an unexpected end of
+/// file for the end of its input.
+struct TruncationGuard<R>(R);
 
-impl<R: Read> Read for Whole<R> {
+impl<R: Read> Read for TruncationGuard<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.0
             .read(buffer)

@@ -1,5 +1,9 @@
 //! The archive of a continuous backup, in a directory or an S3 bucket (decision 57).
 //!
+//! A *base* is a snapshot from which a restore starts. *Segments* hold the blocks that follow a
+//! base, and expire like bases. *Packs* hold old blocks with their receipts, and never expire. A
+//! parameter named `line` selects one chain, by the timelines that lead to it from the genesis.
+//!
 //! | object | holds |
 //! |---|---|
 //! | `key.age` | the key of all other objects, under the password; the format version and the genesis hash |
@@ -11,7 +15,9 @@
 //! | `registry/TIMELINE/NUMBER.age` | the registry's backup, with the settings |
 //! | `disowned/TIMELINE.age` | its own name: the operator has given this timeline up; written again with each base |
 //!
-//! Each but the key is an LZ4 frame in an age file. Objects appear whole, and a name always has the same meaning, so writers need no lock.
+//! Every object except the key is an LZ4 frame in an age file. Objects appear atomically, and a
+//! name always has the same meaning, so writers need no lock.
+//!
 //! All calls block, and need a multi-threaded tokio runtime.
 
 mod archive;

@@ -1,9 +1,9 @@
 //! The manifests of the bases, which also record how far the packs reach.
 //!
-//! A missing pack leaves no trace among the names of the others: their history merely begins later.
+//! A listing cannot show that the oldest pack is missing: the history merely seems to begin later.
 //! So the newest base of a timeline records the blocks that are packed, and each new base inherits
-//! that record. Packs never expire, so a record stays true, even while a release that writes none
-//! continues the archive. Only [`forget_lost_packs`] lowers one.
+//! that record. Packs never expire, so a record stays true, even while a release that writes no
+//! records continues the archive. Only [`forget_lost_packs`] removes blocks from a record.
 
 use axolotl_chain::TimelineAncestry;
 use axolotl_common::BlockRanges;
@@ -42,7 +42,8 @@ impl Manifest {
     }
 }
 
-/// Records the packs of `catalog` in the newest base of the chain on `line`, unless it has them.
+/// Records the packs of `catalog` in the newest base of the chain on `line`, unless its manifest
+/// already covers them.
 ///
 /// # Errors
 /// When the storage fails.
@@ -55,7 +56,8 @@ pub fn record_packs(
         return Ok(());
     }
 
-    // The listing may be hours old. A base that has expired since must not get a manifest again.
+    // List the bases again, because `catalog` may be hours old. A base that has expired in the
+    // meantime must not get a new manifest.
     let current = archive.bases(&mut Vec::new())?;
     catalog.bases = current.bases;
     catalog.manifests = current.manifests;
@@ -67,7 +69,7 @@ pub fn record_packs(
     Ok(())
 }
 
-/// Removes the packs that are gone from every record, which accepts their loss. Returns their
+/// Accepts the loss of missing packs, by removing their blocks from every manifest. Returns those
 /// blocks.
 ///
 /// # Errors

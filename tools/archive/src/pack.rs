@@ -13,27 +13,27 @@ use crate::{
 };
 
 const VERSION: u8 = 1;
-/// A pack ends with the block that takes it to so many bytes. Writers and readers hold whole packs in memory.
+/// A pack ends with the block that brings it to this size. Writers and readers hold whole packs in
+/// memory.
 const PACK_BYTES: usize = 16 << 20;
 
 /// An encoded block, its proof and its results.
 type Entry = (Vec<u8>, FinalityProof, BlockResults);
 
-/// Turns a node's stream of blocks with their results into packs. It verifies certificates and receipts, so that the archive's key
-/// vouches for them afterwards.
+/// Turns a node's stream of blocks with their results into packs. It verifies certificates and
+/// receipts, so that the archive's key vouches for them afterwards.
 pub struct PackWriter<'a> {
     archive: &'a Archive,
     line: &'a TimelineAncestry,
     history: HistoryVerifier,
-    /// The blocks that are still to come.
-    wanted: RangeInclusive<Height>,
-    /// The damaged pack that it writes again, under the same name.
-    replaces: Option<Pack>,
-    pending: Vec<Entry>,
+    remaining_heights: RangeInclusive<Height>,
+    /// The damaged pack that this writer replaces, under the same name.
+    replaced_pack: Option<Pack>,
+    pending_blocks: Vec<Entry>,
     pending_bytes: usize,
-    /// The last pending block.
-    position: Option<ChainEndSummary>,
-    written: Vec<Pack>,
+    /// The position of the last pending block.
+    last_position: Option<ChainEndSummary>,
+    written_packs: Vec<Pack>,
 }
 
 impl<'a> PackWriter<'a> {
@@ -48,17 +48,17 @@ impl<'a> PackWriter<'a> {
             archive,
             line,
             history: HistoryVerifier::new(spec),
-            wanted,
-            replaces: None,
-            pending: Vec::new(),
+            remaining_heights: wanted,
+            replaced_pack: None,
+            pending_blocks: Vec::new(),
             pending_bytes: 0,
-            position: None,
-            written: Vec::new(),
+            last_position: None,
+            written_packs: Vec::new(),
         }
     }
 
-    /// Returns a writer that replaces a damaged pack. One that reaches beyond the end of its timeline is left in place, and gets a
-    /// shorter one beside it.
+    /// Returns a writer that replaces a damaged pack. A pack that reaches beyond the end of its
+    /// timeline is left in place, and a shorter pack is written beside it.
     pub fn replacing(
         archive: &'a Archive,
         spec: Arc<ChainSpec>,
@@ -67,22 +67,22 @@ impl<'a> PackWriter<'a> {
     ) -> Self {
         let last = pack.blocks_on(line).last().unwrap_or_default();
         Self {
-            replaces: Some(pack),
+            replaced_pack: Some(pack),
             ..Self::new(archive, spec, line, pack.0.first..=last)
         }
     }
 
     /// Returns the height from which to ask for the stream.
     pub fn first(&self) -> Height {
-        *self.wanted.start()
+        *self.remaining_heights.start()
     }
 
-    /// Whether every block is stored.
+    /// Returns whether every block is stored.
     pub fn is_done(&self) -> bool {
-        self.wanted.is_empty() && self.pending.is_empty()
+        self.remaining_heights.is_empty() && self.pending_blocks.is_empty()
     }
 
-    /// Takes the next block of the stream. Those with which it opens have no results.
+    /// Takes the next block of the stream. The blocks that open the stream have no results.
     ///
     /// # Errors
     /// When the stream must end. The blocks so far can still be stored.
@@ -91,33 +91,45 @@ impl<'a> PackWriter<'a> {
         block: RawBlock,
         results: Option<BlockResults>,
     ) -> Result<(), WriteError> {
-        let (height, next) = (block.proof.height(), self.first());
+        let height = block.proof.height();
+        let next = self.first();
         let Some(results) = results.filter(|_| height >= next) else {
             return Ok(self.history.follow(&block)?);
         };
-        // The node may have pruned the first ones since it was chosen.
-        let may_skip = self.replaces.is_none() && self.pending.is_empty();
-        if !self.wanted.contains(&height) || (height > next && !may_skip) {
+
+        // A new pack may start late: the node may have pruned the first blocks since it was chosen.
+        let may_skip = self.replaced_pack.is_none() && self.pending_blocks.is_empty();
+        if !self.remaining_heights.contains(&height) || (height > next && !may_skip) {
             return Err(WriteError::Gap(next));
         }
+
         self.history
             .follow_with_receipts(&block, &results.encoded_receipts)?;
         let position = position_on(self.line, &self.history)?;
-        if self.line.at(height) != self.line.at(Height(height.0 - 1)) {
+
+        // A pack holds blocks of only one timeline.
+        let begins_timeline = self.line.at(height) != self.line.at(Height(height.0 - 1));
+        if begins_timeline {
             self.flush()?;
         }
+
         self.pending_bytes += block.size() + results.size();
-        self.pending
+        self.pending_blocks
             .push((block.block.into(), block.proof, results));
-        (self.position, self.wanted) = (Some(position), height.next()..=*self.wanted.end());
-        if self.wanted.is_empty() || (self.pending_bytes >= PACK_BYTES && self.replaces.is_none()) {
+        self.last_position = Some(position);
+        self.remaining_heights = height.next()..=*self.remaining_heights.end();
+
+        // A replacement is never split, because it must get the name of the damaged pack.
+        let is_full = self.pending_bytes >= PACK_BYTES && self.replaced_pack.is_none();
+        if self.remaining_heights.is_empty() || is_full {
             self.flush()?;
         }
         Ok(())
     }
 
     fn flush(&mut self) -> Result<(), ArchiveError> {
-        let Some((position, (_, first, _))) = self.position.as_ref().zip(self.pending.first())
+        let Some((position, (_, first, _))) =
+            self.last_position.as_ref().zip(self.pending_blocks.first())
         else {
             return Ok(());
         };
@@ -127,21 +139,26 @@ impl<'a> PackWriter<'a> {
             last: position.height,
             hash: position.hash,
         });
-        // Retention would take a pack of another branch for a copy of the true blocks.
+
+        // Refuse blocks from a fork: retention would mistake the pack for a copy of the true
+        // blocks.
         compare(self.archive, position)?;
-        if self
-            .replaces
-            .is_some_and(|old| old.0.last == pack.0.last && old != pack)
-        {
+        let differs_from_replaced = self
+            .replaced_pack
+            .is_some_and(|old| old.0.last == pack.0.last && old != pack);
+        if differs_from_replaced {
             return Err(ArchiveError::Forked(position.height));
         }
+
         self.archive
             .remove_unfinished(&format!("{PACKS}/{}", pack.0.timeline));
-        let content = (VERSION, &self.pending);
+        let content = (VERSION, &self.pending_blocks);
         let bytes = borsh::to_vec(&content).expect("writing to a Vec does not fail");
         self.archive.write_all(&pack.name(), &bytes)?;
-        (self.pending, self.pending_bytes) = (Vec::new(), 0);
-        self.written.push(pack);
+
+        self.pending_blocks = Vec::new();
+        self.pending_bytes = 0;
+        self.written_packs.push(pack);
         Ok(())
     }
 
@@ -151,7 +168,7 @@ impl<'a> PackWriter<'a> {
     /// When the storage fails, or the archive holds other blocks.
     pub fn finish(mut self) -> Result<Vec<Pack>, ArchiveError> {
         self.flush()?;
-        Ok(self.written)
+        Ok(self.written_packs)
     }
 }
 
@@ -160,21 +177,24 @@ impl<'a> PackWriter<'a> {
 /// # Errors
 /// When it is missing or damaged, or the storage fails.
 pub fn read_pack(archive: &Archive, pack: &Pack) -> Result<Vec<UnverifiedBlock>, ArchiveError> {
-    let (name, Pack(named)) = (pack.name(), pack);
+    let name = pack.name();
     let bytes = archive.read_all(archive.store.download(&name)?)?;
-    let is_named = |entries: &Vec<Entry>| {
+
+    let Pack(expected) = pack;
+    let matches_name = |entries: &Vec<Entry>| {
         let proofs = || entries.iter().map(|(_, proof, _)| proof);
         proofs()
             .map(|proof| proof.height().0)
-            .eq(named.first.0..=named.last.0)
-            && proofs().next_back().and_then(FinalityProof::block) == Some(named.hash)
+            .eq(expected.first.0..=expected.last.0)
+            && proofs().next_back().and_then(FinalityProof::block) == Some(expected.hash)
     };
     let entries = bytes
         .strip_prefix(&[VERSION])
         .and_then(|content| borsh::from_slice(content).ok());
     let entries = entries
-        .filter(is_named)
+        .filter(matches_name)
         .ok_or_else(|| ArchiveError::damaged(&name, "it does not hold the blocks in its name"))?;
+
     let block = |(block, proof, results): Entry| UnverifiedBlock {
         block: block.into(),
         proof,
@@ -184,7 +204,8 @@ pub fn read_pack(archive: &Archive, pack: &Pack) -> Result<Vec<UnverifiedBlock>,
     Ok(entries.into_iter().map(block).collect())
 }
 
-/// Reads the packs that hold any of these blocks of a chain, and returns the blocks of those that are intact.
+/// Reads the packs that hold any of these blocks of a chain, and returns the blocks of those that
+/// are intact.
 ///
 /// # Errors
 /// When the storage fails.
@@ -201,9 +222,11 @@ pub fn intact_packs(
     {
         let pack = pack?;
         let held = pack.blocks_on(line);
-        if held.intersection(blocks).without(&intact).is_empty() {
+        let adds_nothing = held.intersection(blocks).without(&intact).is_empty();
+        if adds_nothing {
             continue;
         }
+
         match read_pack(archive, &pack) {
             Err(error) if error.lost_object().is_some() => {}
             read => intact = read.map(|_| intact.union(&held))?,

@@ -15,7 +15,8 @@ use crate::{
 /// Applies [`Expired`]. Its memory does not grow with the number of segments or packs.
 ///
 /// # Errors
-/// When the storage fails, or an object that would become the only copy is damaged. Nothing is lost then.
+/// When the storage fails, or an object that would become the only copy is damaged. Nothing is lost
+/// then.
 pub fn retain(
     archive: &Archive,
     line: &TimelineAncestry,
@@ -23,31 +24,40 @@ pub fn retain(
 ) -> Result<(), ArchiveError> {
     let timeline = TimelineId::from(line.current());
     archive.remove_unfinished(BASES);
+
     let mut catalog = archive.outline()?;
     let mut expired = Expired::of(&catalog, line, keep);
-    let mut gone = blocks_in(&expired, &catalog, timeline);
-    let packed = intact_packs(archive, line, &gone)?;
-    if !gone
+    let mut expiring_blocks = blocks_in(&expired, &catalog, timeline);
+
+    // The plan relies on packs, so read them. If any is damaged, plan again with only the packs
+    // that proved intact. The scrub repairs the others.
+    let packed = intact_packs(archive, line, &expiring_blocks)?;
+    let in_damaged_packs = expiring_blocks
         .intersection(&catalog.packed(line))
-        .without(&packed)
-        .is_empty()
-    {
-        // Only the packs that were read count now. The scrub repairs the others.
-        catalog.packs = runs(&catalog.packs, &packed);
+        .without(&packed);
+    if !in_damaged_packs.is_empty() {
+        catalog.packs = restrict_packs(&catalog.packs, &packed);
         expired = Expired::of(&catalog, line, keep);
-        gone = blocks_in(&expired, &catalog, timeline);
+        expiring_blocks = blocks_in(&expired, &catalog, timeline);
     }
-    let Some(lowest) = gone.first() else {
+    let Some(lowest) = expiring_blocks.first() else {
         return Ok(());
     };
-    catalog.bases.retain(|base| !expired.bases.contains(base));
-    read_back(archive, &catalog, line, keep, gone.without(&packed))?;
 
-    // In this order, an interruption leaves no base that lacks a part.
+    catalog.bases.retain(|base| !expired.bases.contains(base));
+    read_back(
+        archive,
+        &catalog,
+        line,
+        keep,
+        expiring_blocks.without(&packed),
+    )?;
+
+    // Delete manifests first, so that an interruption leaves no listed base that lacks a part.
     let store = &archive.store;
     store.delete(expired.bases.iter().map(Base::manifest_name).collect())?;
     store.delete(expired.bases.iter().map(Base::name).collect())?;
-    archive.batches(timeline, lowest, |mut batch| {
+    archive.visit_segment_batches(timeline, lowest, |mut batch| {
         let has_more = batch.last().map(|segment| segment.last) <= expired.blocks.last();
         batch.retain(|segment| expired.includes(&segment.blocks()));
         store.delete(batch.iter().map(Segment::name).collect())?;
@@ -65,7 +75,7 @@ fn blocks_in(expired: &Expired, catalog: &Catalog, timeline: TimelineId) -> Bloc
 }
 
 /// Cuts merged packs down to these blocks.
-fn runs(merged: &[Pack], blocks: &BlockRanges) -> Vec<Pack> {
+fn restrict_packs(merged: &[Pack], blocks: &BlockRanges) -> Vec<Pack> {
     let mut runs = Vec::new();
     for Pack(run) in merged {
         runs.extend(run.blocks().intersection(blocks).iter().map(|part| {
@@ -79,7 +89,8 @@ fn runs(merged: &[Pack], blocks: &BlockRanges) -> Vec<Pack> {
     runs
 }
 
-/// Reads the oldest kept base, which becomes the oldest restore point, and the bases and segments that stand in for `unpacked` blocks.
+/// Reads the oldest kept base, which becomes the oldest restore point, and the bases and segments
+/// that stand in for `unpacked` blocks.
 fn read_back(
     archive: &Archive,
     remaining: &Catalog,
@@ -90,21 +101,20 @@ fn read_back(
     let mut stages = remaining.stages(line);
     stages.retain(|stage| stage.base.timeline() == line.current().into());
     let bases = || stages.iter().rev().map(|stage| &stage.base);
-    let anchor = bases().nth(keep.get() - 1);
-    for base in anchor
-        .into_iter()
-        .chain(bases().filter(|base| Some(*base) != anchor))
-    {
-        if Some(base) == anchor || !unpacked.intersection(&base.blocks()).is_empty() {
+
+    let oldest_kept = bases().nth(keep.get() - 1);
+    let others = bases().filter(|base| Some(*base) != oldest_kept);
+    for base in oldest_kept.into_iter().chain(others) {
+        if Some(base) == oldest_kept || !unpacked.intersection(&base.blocks()).is_empty() {
             read_through(archive, base, line, base.height())?;
             unpacked = unpacked.without(&base.blocks());
         }
     }
+
+    // The blocks that remain are only in segments, which need the state of the base below them.
     for stage in &stages {
-        if let Some(top) = unpacked
-            .intersection(&BlockRanges::of(stage.base.height(), stage.end()))
-            .last()
-        {
+        let stage_blocks = BlockRanges::of(stage.base.height(), stage.end());
+        if let Some(top) = unpacked.intersection(&stage_blocks).last() {
             read_through(archive, &stage.base, line, top)?;
         }
     }
@@ -121,9 +131,10 @@ fn read_through(
     archive
         .read_base(base, |snapshot| io::copy(snapshot, &mut io::sink()))?
         .map_err(ArchiveError::storage)?;
+
     let mut end = base.height();
     if end < target {
-        archive.batches(base.timeline(), end, |segments| {
+        archive.visit_segment_batches(base.timeline(), end, |segments| {
             let batch = Catalog {
                 segments,
                 ..Catalog::default()
@@ -139,10 +150,11 @@ fn read_through(
             Ok(end < target)
         })?;
     }
-    match end < target {
-        true => Err(ArchiveError::Missing {
+
+    if end < target {
+        return Err(ArchiveError::Missing {
             name: format!("the segment with block {}", end.next()),
-        }),
-        false => Ok(()),
+        });
     }
+    Ok(())
 }

@@ -1,7 +1,8 @@
 //! Rereads a writer's timeline, to find damage while the chain can still repair it.
 //!
-//! Segments and packs were verified when they were written, and their encryption is authenticated, so reading one shows that it is intact.
-//! Only an object that was read counts as damaged. An outage of the storage ends the pass.
+//! Segments and packs were verified when they were written, and their encryption is authenticated,
+//! so reading one shows that it is intact. Only an object that was read counts as damaged. An
+//! outage of the storage ends the pass.
 
 use std::{
     cmp::Reverse,
@@ -16,13 +17,14 @@ use axolotl_common::{BlockCopies, BlockRanges, Height};
 use axolotl_ledger::ChainSpec;
 
 use crate::{
-    Archive, ArchiveError, Base, Pack, Segment, catalog::BASES, intact_packs, key::KEY, read_pack,
-    verify::verify_base,
+    Archive, ArchiveError, Base, Pack, Segment, TimelineId, catalog::BASES, intact_packs, key::KEY,
+    read_pack, verify::verify_base,
 };
 
 /// Each request is paced as if it read this many bytes more.
-const REQUEST_BYTES: usize = 200 << 10;
-/// Packs that one pass reads, so that an old chain's newest objects are reread as often as a young one's.
+const REQUEST_OVERHEAD_BYTES: usize = 200 << 10;
+/// The most packs that one pass reads. With this limit, the newest objects are reread equally often
+/// however old the chain is.
 const PACKS_PER_PASS: usize = 64;
 
 /// Blocks of the current timeline that must be written again.
@@ -48,11 +50,12 @@ pub enum Damage {
     },
     /// The snapshot of a base.
     Base(Box<Base>),
-    /// Blocks.
+    /// Blocks whose segment is damaged or missing.
     Blocks(Hole),
     /// A pack.
     Pack(Pack),
-    /// A part that the storage fails to read, although it reads others. It may be intact, so it is not replaced.
+    /// A part that the storage fails to read, although it reads others. It may be intact, so it is
+    /// not replaced.
     Unreadable(Box<Damage>),
 }
 
@@ -61,9 +64,10 @@ pub enum Damage {
 pub struct Finding {
     /// What is damaged.
     pub damage: Damage,
-    /// How that showed.
+    /// How the damage showed.
     pub cause: String,
-    /// Set if the newest block cannot be restored: the first one that cannot, or 0 for all.
+    /// Set if the damage prevents a restore of the newest block: the first block that cannot be
+    /// restored, or 0 if none can.
     pub lost_from: Option<Height>,
 }
 
@@ -75,7 +79,8 @@ pub struct Scrub<'a> {
     pub spec: &'a Arc<ChainSpec>,
     /// The writer's timelines.
     pub line: &'a TimelineAncestry,
-    /// The bases that retention keeps. Below them, it deletes the segments that packs cover.
+    /// The number of bases that retention keeps. Below them, retention deletes the segments that
+    /// packs cover.
     pub keep: Option<NonZeroUsize>,
     /// Called with the bytes that were read; it may sleep.
     pub pace: &'a dyn Fn(usize),
@@ -96,7 +101,8 @@ fn missing(block: Height) -> ArchiveError {
 }
 
 impl Scrub<'_> {
-    /// Reads everything up to block `end`. It begins with what a restore of that block needs, and then calls `reached`.
+    /// Reads everything up to block `end`. It begins with what a restore of that block needs, and
+    /// then calls `reached`.
     pub fn pass(
         &self,
         end: Height,
@@ -110,35 +116,42 @@ impl Scrub<'_> {
                 lost_from,
             });
         };
+
         for damage in [Damage::Genesis, Damage::Registry] {
             if let Some((damage, error)) = self.examine(damage)? {
                 note(damage, error, Some(Height(0)));
             }
         }
-        let (mut bases, unreadable) = self.manifests()?;
-        for (id, error) in unreadable {
-            note(
-                Damage::Manifest { id },
-                error,
-                bases.is_empty().then_some(Height(0)),
-            );
+
+        let (mut bases, damaged_manifests) = self.manifests()?;
+        for (id, error) in damaged_manifests {
+            let lost_from = bases.is_empty().then_some(Height(0));
+            note(Damage::Manifest { id }, error, lost_from);
         }
+
+        // Go from the newest base to the oldest. With each base, check the segments from it up to
+        // `top`, which is the height of the previous intact base.
         bases.sort_by_key(|base| Reverse((base.height(), base.taken)));
-        let (outline, timeline) = (self.archive.outline()?, self.line.current().into());
-        let (mut reached, mut top) = (Some(reached), end);
+        let outline = self.archive.outline()?;
+        let timeline = self.line.current().into();
+        let mut reached = Some(reached);
+        let mut top = end;
         for (index, base) in bases.iter().enumerate() {
-            let (damage, is_needed) = (Damage::Base(base.clone().into()), reached.is_some());
-            if let Some((damage, error)) = self.examine(damage)? {
-                note(
-                    damage,
-                    error,
-                    (is_needed && index + 1 == bases.len()).then_some(Height(0)),
-                );
+            // A restore of `end` uses the newest intact base. `reached` is taken after that base.
+            let is_needed = reached.is_some();
+            if let Some((damage, error)) = self.examine(Damage::Base(base.clone().into()))? {
+                let is_last_candidate = is_needed && index + 1 == bases.len();
+                note(damage, error, is_last_candidate.then_some(Height(0)));
                 continue;
             }
+
             let lost_from = |first: Height| is_needed.then_some(first.max(base.height().next()));
             let mut gaps = outline.gaps(timeline, base.height(), top);
-            if self.keep.is_some_and(|keep| index >= keep.get()) {
+
+            // Retention deletes segments below the kept bases, so a gap there is damage only if
+            // its blocks have no other copy.
+            let is_below_kept_bases = self.keep.is_some_and(|keep| index >= keep.get());
+            if is_below_kept_bases {
                 let history = outline.history(self.line);
                 gaps.retain(|gap| {
                     !BlockRanges::of(*gap.start(), *gap.end())
@@ -146,6 +159,7 @@ impl Scrub<'_> {
                         .is_empty()
                 });
             }
+
             for heights in gaps {
                 let first = *heights.start();
                 note(
@@ -157,8 +171,9 @@ impl Scrub<'_> {
                     lost_from(first),
                 );
             }
+
             self.archive
-                .batches(timeline, base.height().next(), |batch| {
+                .visit_segment_batches(timeline, base.height().next(), |batch| {
                     for segment in batch.iter().filter(|segment| segment.last <= top) {
                         let hole = Hole {
                             heights: segment.first..=segment.last,
@@ -172,6 +187,7 @@ impl Scrub<'_> {
                     }
                     Ok(batch.last().is_some_and(|segment| segment.last <= top))
                 })?;
+
             top = top.min(base.height());
             if let Some(reached) = reached.take() {
                 reached();
@@ -180,19 +196,21 @@ impl Scrub<'_> {
         Ok(())
     }
 
-    /// Reads some of the packs from block `from` on, those of earlier timelines included. Returns where to continue; `None` after
-    /// the last.
+    /// Reads some of the packs from block `from` on, those of earlier timelines included. Returns
+    /// where to continue; `None` after the last.
     pub fn packs(
         &self,
         from: Height,
         found: &mut dyn FnMut(Finding),
     ) -> Result<Option<Height>, ArchiveError> {
-        let mut packs = self.archive.packs(self.line, from);
-        // A listing must not stay open during the paced reads.
-        let packs: Vec<Pack> = packs
-            .by_ref()
+        // Collect the names first, because a listing must not stay open during the paced reads.
+        // The extra pack shows where to continue.
+        let packs: Vec<Pack> = self
+            .archive
+            .packs(self.line, from)
             .take(PACKS_PER_PASS + 1)
             .collect::<Result<_, _>>()?;
+
         for pack in packs.iter().take(PACKS_PER_PASS) {
             if let Some((damage, error)) = self.examine(Damage::Pack(*pack))? {
                 found(Finding {
@@ -205,13 +223,17 @@ impl Scrub<'_> {
         Ok(packs.get(PACKS_PER_PASS).map(|next| next.0.last))
     }
 
-    /// Returns what is wrong with a part. One bad read is not enough, since a damaged base will be deleted.
-    /// Listings and later passes leave such a base out, so the caller must keep the finding.
+    /// Returns what is wrong with a part. Reads a bad part twice, because a base that is found
+    /// damaged will be deleted.
+    ///
+    /// Listings and later passes leave a damaged base out, so the caller must keep the finding.
     pub fn examine(&self, part: Damage) -> Result<Option<(Damage, ArchiveError)>, ArchiveError> {
         if matches!(self.check(&part), Ok(None)) {
             return Ok(None);
         }
+
         match self.check(&part) {
+            // The storage can still reach the key, so the failure is not a general outage.
             Err(error) if self.archive.store.has(KEY)? => {
                 Ok(Some((Damage::Unreadable(part.into()), error)))
             }
@@ -224,49 +246,53 @@ impl Scrub<'_> {
         }
     }
 
-    /// Returns the timeline's bases that are not known to be damaged, and the IDs of damaged manifests.
-    fn manifests(&self) -> Result<(Vec<Base>, Vec<Unreadable>), ArchiveError> {
-        let (mut bases, mut unreadable) = (Vec::new(), Vec::new());
+    /// Returns the timeline's bases that are not known to be damaged, and the IDs of damaged
+    /// manifests.
+    fn manifests(&self) -> Result<(Vec<Base>, Vec<DamagedManifest>), ArchiveError> {
+        let mut bases = Vec::new();
+        let mut damaged_manifests = Vec::new();
         for name in self.archive.store.list(BASES, None) {
             let name = name?;
             let Some(id) = Base::id_of_manifest(&name) else {
                 continue;
             };
-            (self.pace)(REQUEST_BYTES);
+            (self.pace)(REQUEST_OVERHEAD_BYTES);
             match self.archive.manifest(&name) {
                 Err(error @ ArchiveError::Damaged { .. }) => {
-                    unreadable.push((id.to_owned(), error));
+                    damaged_manifests.push((id.to_owned(), error));
                 }
-                // It has just expired.
+                // The base has expired since the listing.
                 Err(ArchiveError::Missing { .. }) => {}
                 read => bases.push(read?.base),
             }
         }
+
         bases.retain(|base| {
             base.timeline() == self.line.current().into()
                 && !self.archive.damaged_bases().contains(&base.id)
         });
-        Ok((bases, unreadable))
+        Ok((bases, damaged_manifests))
     }
 
     fn read_segment(&self, segment: &Segment) -> Result<(), ArchiveError> {
-        (self.pace)(REQUEST_BYTES);
+        (self.pace)(REQUEST_OVERHEAD_BYTES);
         let (_, blocks) = self
             .archive
             .read_segment(self.archive.store.download(&segment.name())?)?;
-        (self.pace)(
-            blocks
-                .into_iter()
-                .map(|block| RawBlock::from(block).size())
-                .sum(),
-        );
+
+        let bytes_read: usize = blocks
+            .into_iter()
+            .map(|block| RawBlock::from(block).size())
+            .sum();
+        (self.pace)(bytes_read);
         Ok(())
     }
 
-    /// Reads one part, and returns what is wrong with it. Nothing is wrong with a part that has expired.
+    /// Reads one part, and returns what is wrong with it. Nothing is wrong with a part that has
+    /// expired.
     pub fn check(&self, part: &Damage) -> Result<Option<ArchiveError>, ArchiveError> {
         let archive = self.archive;
-        (self.pace)(REQUEST_BYTES);
+        (self.pace)(REQUEST_OVERHEAD_BYTES);
         match part {
             Damage::Unreadable(part) => self.check(part),
             Damage::Genesis => loss(archive.copy_genesis(&mut Paced(io::sink(), self.pace))),
@@ -279,54 +305,68 @@ impl Scrub<'_> {
                 let read = archive.read_base(base, |snapshot| {
                     verify_base(self.spec, base, &mut Paced(snapshot, self.pace))
                 });
+                // A base without a manifest has expired, and is not damaged.
                 match loss(read.flatten())? {
                     Some(error) if archive.store.has(&base.manifest_name())? => Ok(Some(error)),
                     _ => Ok(None),
                 }
             }
-            Damage::Pack(pack) => {
-                let read = read_pack(archive, pack).map(|blocks| {
-                    (self.pace)(
-                        blocks
-                            .iter()
-                            .map(|one| one.block.len() + one.proof.size())
-                            .sum(),
-                    );
-                });
-                // A missing pack is a gap like any other, which the archiver fills.
-                let Some(error @ ArchiveError::Damaged { .. }) = loss(read)? else {
-                    return Ok(None);
-                };
-                // Its blocks above the end of its timeline cannot be written again, and this chain does not need them.
-                let held = pack.blocks_on(self.line);
-                let is_replaced = held != pack.0.blocks()
-                    && held
-                        .without(&intact_packs(archive, self.line, &held)?)
-                        .is_empty();
-                Ok((!is_replaced).then_some(error))
-            }
-            Damage::Blocks(hole) => {
-                let (first, last) = hole.heights.clone().into_inner();
-                let mut catalog = archive.bases(&mut Vec::new())?;
-                let timeline = self.line.current().into();
-                if catalog
-                    .bases
-                    .iter()
-                    .all(|base| base.timeline() != timeline || base.height() >= last)
-                {
-                    return Ok(None);
-                } else if let Some(segment) = &hole.segment {
-                    return loss(self.read_segment(segment));
-                }
-                archive.batches(timeline, first, |batch| {
-                    let has_more = batch.last().is_some_and(|segment| segment.last < last);
-                    batch.into_iter().for_each(|segment| catalog.merge(segment));
-                    Ok(has_more)
-                })?;
-                let gap = catalog.gaps(timeline, Height(first.0 - 1), last).pop();
-                Ok(gap.map(|gap| missing(*gap.start())))
-            }
+            Damage::Pack(pack) => self.check_pack(pack),
+            Damage::Blocks(hole) => self.check_hole(hole),
         }
+    }
+
+    fn check_pack(&self, pack: &Pack) -> Result<Option<ArchiveError>, ArchiveError> {
+        let read = read_pack(self.archive, pack).map(|blocks| {
+            let bytes_read: usize = blocks
+                .iter()
+                .map(|entry| entry.block.len() + entry.proof.size())
+                .sum();
+            (self.pace)(bytes_read);
+        });
+
+        // A missing pack is a gap like any other, which the archiver fills.
+        let Some(error @ ArchiveError::Damaged { .. }) = loss(read)? else {
+            return Ok(None);
+        };
+
+        // A pack's blocks above the end of its timeline cannot be written again, and this chain
+        // does not need them. Such a pack counts as repaired once intact packs hold the rest.
+        let held = pack.blocks_on(self.line);
+        let is_replaced = held != pack.0.blocks()
+            && held
+                .without(&intact_packs(self.archive, self.line, &held)?)
+                .is_empty();
+        Ok((!is_replaced).then_some(error))
+    }
+
+    fn check_hole(&self, hole: &Hole) -> Result<Option<ArchiveError>, ArchiveError> {
+        let (first, last) = hole.heights.clone().into_inner();
+        let mut catalog = self.archive.bases(&mut Vec::new())?;
+        let timeline: TimelineId = self.line.current().into();
+
+        // The blocks have expired if no base of the timeline is left below them.
+        let has_base_below = catalog
+            .bases
+            .iter()
+            .any(|base| base.timeline() == timeline && base.height() < last);
+        if !has_base_below {
+            return Ok(None);
+        }
+
+        if let Some(segment) = &hole.segment {
+            return loss(self.read_segment(segment));
+        }
+
+        // The hole is a gap. List its segments to see whether it has been filled.
+        self.archive
+            .visit_segment_batches(timeline, first, |batch| {
+                let has_more = batch.last().is_some_and(|segment| segment.last < last);
+                batch.into_iter().for_each(|segment| catalog.merge(segment));
+                Ok(has_more)
+            })?;
+        let gap = catalog.gaps(timeline, Height(first.0 - 1), last).pop();
+        Ok(gap.map(|gap| missing(*gap.start())))
     }
 
     /// Writes a manifest again, from its verified snapshot.
@@ -338,7 +378,8 @@ impl Scrub<'_> {
                 verify_history(self.spec, &mut Paced(snapshot, self.pace))
             })?;
         let (contents, history) = verified.map_err(|error| ArchiveError::damaged(&name, error))?;
-        self.archive.describe(&Base {
+
+        self.archive.put_first_manifest(&Base {
             id: id.to_owned(),
             taken: id
                 .split('-')
@@ -352,9 +393,12 @@ impl Scrub<'_> {
         })
     }
 
-    /// Deletes a damaged base, unless it may hold the only copy of a block. Returns whether the archive does without it.
+    /// Deletes a damaged base, unless it may hold the only copy of a block. Returns whether the
+    /// base is gone or not needed.
     pub fn discard(&self, damaged: &Base) -> Result<bool, ArchiveError> {
-        let (catalog, store) = (self.archive.outline()?, &self.archive.store);
+        let catalog = self.archive.outline()?;
+        let store = &self.archive.store;
+
         let mut others = BlockCopies::default();
         for base in catalog.bases_of(self.line) {
             if base.id != damaged.id {
@@ -363,7 +407,8 @@ impl Scrub<'_> {
             }
         }
 
-        // Packs count only once they were read, and reading is worth it only if they are enough.
+        // A pack counts as a copy only after it was read. Skip the reading if the listed packs
+        // would not cover the blocks anyway.
         let only_here = others.missing(&damaged.blocks());
         let is_in = |packed: BlockRanges| only_here.without(&packed).is_empty();
         let is_covered = is_in(catalog.packed(self.line))
@@ -371,8 +416,9 @@ impl Scrub<'_> {
         if !is_covered {
             return Ok(!store.has(&damaged.manifest_name())?);
         }
+
         match store.delete(vec![damaged.manifest_name(), damaged.name()]) {
-            // A bucket may forbid deletion. A restore passes over the base.
+            // A bucket may forbid deletion. A restore then skips the damaged base.
             Ok(()) | Err(ArchiveError::Denied { .. }) => Ok(true),
             Err(error) => Err(error),
         }
@@ -380,9 +426,9 @@ impl Scrub<'_> {
 }
 
 /// The ID of a base, and what is wrong with its manifest.
-type Unreadable = (String, ArchiveError);
+type DamagedManifest = (String, ArchiveError);
 
-/// Reports the bytes that pass.
+/// A reader or writer that passes the size of each transfer to [`Scrub::pace`].
 struct Paced<'a, T>(T, &'a dyn Fn(usize));
 
 impl<R: Read> Read for Paced<'_, R> {

@@ -1,19 +1,20 @@
-//! The part of a disk that backups leave free, since validators may share the disk and exit when it is full.
+//! The part of a disk that backups leave free, since validators may share the disk and exit when it
+//! is full.
 
 use std::path::{Path, PathBuf};
 
 use axolotl_files::{At, FileError};
 use rustix::fs::statvfs;
 
-/// A backup leaves this part of its disk free …
-const RESERVED_PART: u64 = 20;
-/// … but no more than this, which a busy validator writes within hours.
+/// A backup leaves the disk's size divided by this number free, up to [`MAX_RESERVED_BYTES`].
+const RESERVE_DIVISOR: u64 = 20;
+/// The most space that a backup leaves free. A busy validator writes this much within hours.
 const MAX_RESERVED_BYTES: u64 = 2 << 30;
 
-/// Why a directory takes no more.
+/// Why a backup cannot write more to a directory.
 #[derive(Debug, thiserror::Error)]
 pub enum SpaceError {
-    /// It cannot be used.
+    /// The directory cannot be used.
     #[error(transparent)]
     File(#[from] FileError),
     /// Its disk is nearly full.
@@ -38,8 +39,10 @@ pub enum SpaceError {
 /// When its disk is nearly full.
 pub fn check_space(path: &Path) -> Result<(), SpaceError> {
     let disk = statvfs(path).map_err(Into::into).at("look at", path)?;
-    let [free, total] = [disk.f_bavail, disk.f_blocks].map(|n| n.saturating_mul(disk.f_frsize));
-    let reserved = MAX_RESERVED_BYTES.min(total / RESERVED_PART);
+    let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+    let total = disk.f_blocks.saturating_mul(disk.f_frsize);
+
+    let reserved = MAX_RESERVED_BYTES.min(total / RESERVE_DIVISOR);
     if free < reserved {
         return Err(SpaceError::NoSpace {
             path: path.to_owned(),

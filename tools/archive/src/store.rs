@@ -26,12 +26,13 @@ use self::{
 };
 use crate::{ArchiveError, Credentials};
 
-/// Small objects that are fetched at a time.
+/// The number of small objects that are requested concurrently.
 const READ_AHEAD: usize = 8;
 
 /// A listing that is read as it is consumed.
 pub(crate) type Names<'a> = Box<dyn Iterator<Item = Result<String, ArchiveError>> + 'a>;
 
+/// Blocks on a future, without stalling the other tasks of the runtime.
 fn wait<T>(future: impl Future<Output = T>) -> T {
     block_in_place(|| Handle::current().block_on(future))
 }
@@ -45,7 +46,8 @@ enum Backend {
 }
 
 impl Store {
-    /// Opens a place that exists, for a reader. Once a bucket has answered, failed requests are repeated for minutes.
+    /// Opens an existing store for reading. Once a bucket has answered, failed requests are
+    /// repeated for minutes.
     ///
     /// # Errors
     /// When the directory does not exist, or the credentials are incomplete.
@@ -53,8 +55,8 @@ impl Store {
         Self::new(url, credentials, Retry::Long)
     }
 
-    /// Opens a place that exists, for a writer. A writer must report an outage promptly, so only the transfers of bases and packs are
-    /// repeated for minutes.
+    /// Opens an existing store for writing. A writer must report an outage promptly, so only the
+    /// transfers of bases and packs are repeated for minutes.
     ///
     /// # Errors
     /// When the directory does not exist, or the credentials are incomplete.
@@ -62,7 +64,7 @@ impl Store {
         Self::new(url, credentials, Retry::Brief)
     }
 
-    /// As [`Self::append`], and creates the directory.
+    /// Creates the directory if necessary, and opens the store like [`Self::append`].
     ///
     /// # Errors
     /// When the directory cannot be created, or the credentials are incomplete.
@@ -82,11 +84,12 @@ impl Store {
         }))
     }
 
-    /// Sets the function that is called once for each request that keeps failing, and is still being repeated.
+    /// Sets the function that is called once for each request that keeps failing, and is still
+    /// being repeated.
     #[must_use]
     pub fn on_retry(mut self, notify: fn(&ArchiveError)) -> Self {
         if let Backend::Bucket(bucket) = &mut self.0 {
-            bucket.connection.notify = notify;
+            bucket.connection.on_retry = notify;
         }
         self
     }
@@ -177,7 +180,8 @@ impl Store {
 pub(crate) struct Download<'a> {
     pub(crate) name: String,
     source: Source<'a>,
-    /// Set when the storage failed, which readers above this one cannot tell from damage.
+    /// Set when the storage failed. The decrypting reader on top cannot distinguish such a failure
+    /// from a damaged object.
     pub(crate) failure: Option<ArchiveError>,
 }
 
@@ -191,6 +195,7 @@ impl Read for Download<'_> {
         if self.failure.is_some() {
             return Err(io::ErrorKind::Other.into());
         }
+
         let name = &self.name;
         let read = match &mut self.source {
             Source::File(file) => file
@@ -205,12 +210,12 @@ impl Read for Download<'_> {
     }
 }
 
-/// An object that is being written. It appears with [`Self::finish`], or never.
+/// An object that is being written. It becomes visible only when [`Self::finish`] is called.
 pub(crate) struct Upload<'a> {
     sink: Sink<'a>,
     buffer: Vec<u8>,
     part_bytes: usize,
-    /// As [`Download::failure`].
+    /// Set when the storage failed, like [`Download::failure`].
     pub(crate) failure: Option<ArchiveError>,
 }
 
@@ -242,6 +247,7 @@ impl Write for Upload<'_> {
         if self.failure.is_some() {
             return Err(io::ErrorKind::Other.into());
         }
+
         let room = self.part_bytes - self.buffer.len();
         self.buffer.write(&bytes[..bytes.len().min(room)])
     }

@@ -20,14 +20,15 @@ pub struct Verifier<'a> {
     pub spec: &'a Arc<ChainSpec>,
     /// The objects that are not known to be lost.
     pub catalog: &'a mut Catalog,
-    /// What is wrong with the others.
+    /// What is wrong with each lost object.
     pub lost: &'a mut Vec<ArchiveError>,
     /// Called with the height of each object before it is read.
     pub progress: &'a dyn Fn(Height),
 }
 
 impl Verifier<'_> {
-    /// Returns the intact route that comes nearest to `target`, and where it ends. It does not read the blocks below its base.
+    /// Returns the intact route that comes nearest to `target`, and where it ends. It does not read
+    /// the blocks below its base.
     ///
     /// # Errors
     /// When the storage fails.
@@ -57,6 +58,7 @@ impl Verifier<'_> {
                 target = base.height();
             }
         }
+
         let mut packs = self.catalog.packs.clone();
         packs.retain(|pack| !pack.blocks_on(line).is_empty());
         for pack in packs {
@@ -72,6 +74,8 @@ impl Verifier<'_> {
         Ok(())
     }
 
+    /// Verifies the routes that `find` proposes until one is intact. Each lost object is removed
+    /// from the catalog, so that the next route avoids it.
     fn first_intact(
         &mut self,
         find: impl Fn(&Catalog) -> Option<Route>,
@@ -93,12 +97,14 @@ impl Verifier<'_> {
         Ok(None)
     }
 
+    /// Verifies the base and the blocks of a route, and returns where the route ends.
     fn follow(&self, route: &Route, check: BaseCheck) -> Result<ChainEndSummary, ArchiveError> {
         let base = &route.base;
         (self.progress)(base.height());
         let mut history = self
             .archive
             .read_base(base, |snapshot| check(self.spec, base, snapshot))??;
+
         for (blocks, (segment, last)) in self.archive.blocks(route).zip(&route.legs) {
             (self.progress)(*last);
             for block in blocks? {
@@ -119,12 +125,15 @@ pub(crate) fn verify_base(
 ) -> Result<HistoryVerifier, ArchiveError> {
     let (contents, history) = verify_history(spec, snapshot)
         .map_err(|error| ArchiveError::damaged(&base.name(), error))?;
-    let is_described = (history.position().hash, contents.oldest_block())
-        == (base.holdings.chain_end.hash, base.holdings.oldest_block);
-    is_described.then_some(history).ok_or_else(|| swapped(base))
+
+    let matches_manifest = history.position().hash == base.holdings.chain_end.hash
+        && contents.oldest_block() == base.holdings.oldest_block;
+    matches_manifest
+        .then_some(history)
+        .ok_or_else(|| manifest_mismatch(base))
 }
 
-/// As [`verify_base`], without the older blocks of a full base.
+/// Verifies a base like [`verify_base`], but skips the older blocks of a full base.
 fn verify_base_state(
     spec: &Arc<ChainSpec>,
     base: &Base,
@@ -133,13 +142,16 @@ fn verify_base_state(
     if base.holdings.oldest_block == base.height() {
         return verify_base(spec, base, snapshot);
     }
+
     let history =
         verify_state(spec, snapshot).map_err(|error| ArchiveError::damaged(&base.name(), error))?;
-    let is_described = history.position().hash == base.holdings.chain_end.hash;
-    is_described.then_some(history).ok_or_else(|| swapped(base))
+    let matches_manifest = history.position().hash == base.holdings.chain_end.hash;
+    matches_manifest
+        .then_some(history)
+        .ok_or_else(|| manifest_mismatch(base))
 }
 
-fn swapped(base: &Base) -> ArchiveError {
+fn manifest_mismatch(base: &Base) -> ArchiveError {
     ArchiveError::damaged(
         &base.name(),
         "it is another snapshot than its manifest says",

@@ -10,7 +10,7 @@ use axolotl_ledger::ChainSpec;
 
 use crate::{Archive, ArchiveError, Hole, Route, Segment, compare, frontier::compare_blocks};
 
-/// A segment is stored when it has so many bytes, however young it is.
+/// A segment is stored once it reaches this size, however young it is.
 const SEGMENT_BYTES: usize = 4 << 20;
 
 /// Why a block was not taken.
@@ -19,7 +19,7 @@ pub enum WriteError {
     /// The storage failed.
     #[error(transparent)]
     Archive(#[from] ArchiveError),
-    /// The validators did not finalise it.
+    /// The validators did not finalise the block.
     #[error(transparent)]
     Unproven(#[from] EpochTransitionFault),
     /// The stream left out a block.
@@ -35,34 +35,38 @@ pub(crate) fn position_on(
     line: &TimelineAncestry,
     history: &HistoryVerifier,
 ) -> Result<ChainEndSummary, WriteError> {
-    // A node may have an adopted block with its certificate, and then shows the record one block later.
     let position = ChainEndSummary {
         timelines: line.up_to(history.height()),
         ..history.position()
     };
+
+    // A node may hold a block that a recovery adopted together with the block's own certificate.
+    // Its stream then shows the new timeline's epoch record one block later.
     let is_adopted = position.timelines.current().adopted_block_hash == Some(position.hash);
-    match *history.timelines() == position.timelines || is_adopted {
-        true => Ok(position),
-        false => Err(WriteError::OtherTimeline),
+    if *history.timelines() == position.timelines || is_adopted {
+        Ok(position)
+    } else {
+        Err(WriteError::OtherTimeline)
     }
 }
 
-/// Continues a route. It outlasts a stream, so a change of the source needs no listing.
+/// Writes the segments that continue a route. The writer outlives a stream, so switching to another
+/// node needs no new listing of the archive.
 pub struct SegmentWriter {
     archive: Arc<Archive>,
     spec: Arc<ChainSpec>,
     line: TimelineAncestry,
     history: HistoryVerifier,
     /// The last block that is stored or pending, with its hash if that is known.
-    end: (Height, Option<Hash>),
-    /// The same, once a stream has shown it.
-    position: Option<ChainEndSummary>,
-    pending: Vec<ServedBlock>,
+    last_block: (Height, Option<Hash>),
+    /// The position of `last_block`, once a stream has delivered that block.
+    last_position: Option<ChainEndSummary>,
+    pending_blocks: Vec<ServedBlock>,
     pending_bytes: usize,
-    /// The damaged segment that it writes again, under the same name.
-    replaces: Option<Segment>,
-    /// Whether its last segment was the last of the archive.
-    was_last: bool,
+    /// The damaged segment that this writer replaces, under the same name.
+    replaced_segment: Option<Segment>,
+    /// Whether the archive had no later segment when this writer last stored one.
+    was_at_archive_end: bool,
 }
 
 impl SegmentWriter {
@@ -85,7 +89,7 @@ impl SegmentWriter {
     ) -> Self {
         let end = Height(hole.heights.start().0.saturating_sub(1));
         Self {
-            replaces: hole.segment,
+            replaced_segment: hole.segment,
             ..Self::above(archive, spec, line, (end, None))
         }
     }
@@ -102,19 +106,19 @@ impl SegmentWriter {
             spec,
             line,
             history,
-            end,
-            position: None,
-            pending: Vec::new(),
+            last_block: end,
+            last_position: None,
+            pending_blocks: Vec::new(),
             pending_bytes: 0,
-            replaces: None,
-            was_last: false,
+            replaced_segment: None,
+            was_at_archive_end: false,
         }
     }
 
     /// Prepares for a new stream, and returns the height from which to ask for it.
     pub fn begin_stream(&mut self) -> Height {
         self.history = HistoryVerifier::new(self.spec.clone());
-        self.end.0
+        self.last_block.0
     }
 
     /// Takes the next block of the stream.
@@ -123,15 +127,21 @@ impl SegmentWriter {
     /// When the stream must end. The blocks so far can still be flushed.
     pub fn take(&mut self, block: RawBlock) -> Result<(), WriteError> {
         self.history.follow(&block)?;
-        let (height, (end, hash)) = (self.history.height(), self.end);
+        let height = self.history.height();
+        let (end, end_hash) = self.last_block;
         let position = position_on(&self.line, &self.history)?;
+
         if height < end {
             return Ok(());
-        } else if height > end.next() {
+        }
+        if height > end.next() {
             return Err(WriteError::Gap(end.next()));
-        } else if height > end {
+        }
+
+        // The block is either the next one, or repeats the last one and must then match it.
+        if height > end {
             let begins_timeline = self.line.at(height) != self.line.at(end);
-            match self.replaces {
+            match self.replaced_segment {
                 Some(segment) if segment.last == height && segment.hash != position.hash => {
                     return Err(self.forked(&position));
                 }
@@ -141,12 +151,13 @@ impl SegmentWriter {
                 _ => {}
             }
             self.pending_bytes += block.size();
-            self.pending.push(block.into());
-        } else if hash.is_some_and(|hash| hash != position.hash) {
+            self.pending_blocks.push(block.into());
+        } else if end_hash.is_some_and(|hash| hash != position.hash) {
             return Err(self.forked(&position));
         }
-        self.end = (height, Some(position.hash));
-        self.position = Some(position);
+
+        self.last_block = (height, Some(position.hash));
+        self.last_position = Some(position);
         Ok(())
     }
 
@@ -163,27 +174,41 @@ impl SegmentWriter {
     /// # Errors
     /// When the storage fails, or another writer has stored other blocks. The blocks stay pending.
     pub fn flush(&mut self) -> Result<Option<&ChainEndSummary>, ArchiveError> {
-        if let Some(position) = self.position.as_ref().filter(|_| !self.pending.is_empty()) {
-            // A machine that is reverted with its memory resumes right here, with no start and no timeout to notice that by.
-            let hashes =
-                Vec::from_iter(self.pending.iter().filter_map(|block| block.proof.block()));
+        if let Some(position) = self
+            .last_position
+            .as_ref()
+            .filter(|_| !self.pending_blocks.is_empty())
+        {
+            // Compare with the archive before every write. A machine that is reverted together with
+            // its memory resumes right here, and no restart or timeout would reveal the revert.
+            let hashes = Vec::from_iter(
+                self.pending_blocks
+                    .iter()
+                    .filter_map(|block| block.proof.block()),
+            );
             let later = compare_blocks(
                 &self.archive,
                 position.timelines.current().into(),
-                self.pending[0].proof.height(),
+                self.pending_blocks[0].proof.height(),
                 &hashes,
             )?;
-            // Retention has deleted the blocks that these could be compared with.
-            if self.was_last && later.is_some_and(|segment| segment.first > position.height) {
+
+            // The archive has moved far ahead of this writer, and retention has deleted the blocks
+            // that the pending blocks could be compared with.
+            if self.was_at_archive_end
+                && later.is_some_and(|segment| segment.first > position.height)
+            {
                 return Err(ArchiveError::Ahead);
             }
-            self.archive.put_segment(position, &self.pending)?;
-            self.was_last = later.is_none();
-            if self.was_last {
+
+            self.archive.put_segment(position, &self.pending_blocks)?;
+            self.was_at_archive_end = later.is_none();
+            if self.was_at_archive_end {
                 *self.archive.fork() = None;
             }
-            (self.pending, self.pending_bytes) = (Vec::new(), 0);
+            self.pending_blocks = Vec::new();
+            self.pending_bytes = 0;
         }
-        Ok(self.position.as_ref())
+        Ok(self.last_position.as_ref())
     }
 }

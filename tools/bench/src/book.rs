@@ -1,12 +1,13 @@
-//! The account of every transaction of a run. Pure: the time is an argument.
+//! Tracks the state of every transaction of a run. The module is pure: the time is an argument.
 //!
 //! ```text
 //! planned ─▶ sent ─▶ accepted ─▶ final
 //!              └───▶ refused ─▶ sent again in a later turn of its sender
 //! ```
 //!
-//! A refused transaction leaves a gap in the nonces of its sender, and what is accepted behind it cannot be included.
-//! So a sender that has a turn sends its first refused transaction again before it sends a new one, as a client would.
+//! A refused transaction leaves a gap in its sender's nonces, and transactions accepted after the
+//! gap cannot be included. So, like a real client, a sender resends its first refused transaction
+//! before it sends a new one.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,7 +18,7 @@ use axolotl_client::json_rpc::RpcError;
 
 use super::latency::Latencies;
 
-/// Reasons that are counted separately: more would not be read.
+/// The most failure reasons that are counted separately. Nobody would read a longer list.
 const MAX_REASONS: usize = 16;
 
 /// Where a transaction stands.
@@ -31,49 +32,53 @@ enum TxState {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Entry {
+struct TxEntry {
     state: TxState,
-    /// When it was due to be sent; `None` before that, and when it was only sent to close a gap.
-    due: Option<Instant>,
+    /// When the latest attempt was due. `None` if the transaction has not been sent yet, or was
+    /// resent only to close a nonce gap.
+    due_at: Option<Instant>,
 }
 
 /// What one sender sends next.
 #[derive(Clone, Debug, Default)]
-struct Turns {
-    /// Transactions that it has sent at least once: these are its first ones.
-    sent: usize,
+struct SenderQueue {
+    /// How many of the sender's transactions, counted from its first, were sent at least once.
+    sent_count: usize,
     refused: BTreeSet<usize>,
 }
 
-/// Transactions of a run by their state. Transaction `i` is from sender `i % senders`, in the order of nonces.
+/// The states of a run's transactions. Transaction `i` is from sender `i % senders`, and each
+/// sender's transactions are in nonce order.
 #[derive(Debug)]
-pub(super) struct Book {
-    entries: Vec<Entry>,
-    senders: Vec<Turns>,
-    unanswered: usize,
+pub(super) struct TransactionBook {
+    entries: Vec<TxEntry>,
+    senders: Vec<SenderQueue>,
+    unanswered_requests: usize,
     newest_final: Option<usize>,
-    /// Requests to accept a transaction that were due; a refused transaction is offered again.
+    /// Scheduled submissions so far. A refused transaction counts again when it is resubmitted.
     pub(super) offered: usize,
-    /// Transactions that a node accepted, or that are final all the same.
+    /// Transactions that a node accepted, or that became final without a positive answer.
     pub(super) accepted: usize,
     /// Transactions that are final.
     pub(super) finalised: usize,
     /// Requests that were refused or got no answer.
-    pub(super) refusals: Failures,
+    pub(super) refusals: FailureCounts,
     /// From the moment a transaction was due until a node had accepted it.
-    pub(super) until_accepted: Latencies,
+    pub(super) accept_latencies: Latencies,
     /// From the moment a transaction was due until its block was seen.
-    pub(super) until_final: Latencies,
-    /// From the moment a request was due until its block, its refusal or its timeout, whichever came first.
-    pub(super) until_outcome: Latencies,
+    pub(super) finality_latencies: Latencies,
+    /// From the moment a request was due until its block, its refusal or its timeout, whichever
+    /// came first.
+    pub(super) outcome_latencies: Latencies,
 }
 
 /// Failed requests, counted by reason.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Failures(BTreeMap<String, usize>);
+pub(super) struct FailureCounts(BTreeMap<String, usize>);
 
-impl Failures {
-    /// Counts a failure under its code, or its text where it has none. Reasons beyond [`MAX_REASONS`] count as others.
+impl FailureCounts {
+    /// Counts a failure under its reason code, or under its text if it has no code. Reasons beyond
+    /// [`MAX_REASONS`] are counted together as "others".
     pub(super) fn add(&mut self, error: &RpcError) {
         let reason = match error {
             RpcError::Refused {
@@ -81,8 +86,9 @@ impl Failures {
             } => code.clone(),
             other => other.to_string(),
         };
-        let has_place = self.0.len() < MAX_REASONS || self.0.contains_key(&reason);
-        let reason = if has_place {
+
+        let has_room = self.0.len() < MAX_REASONS || self.0.contains_key(&reason);
+        let reason = if has_room {
             reason
         } else {
             "others".to_owned()
@@ -96,102 +102,112 @@ impl Failures {
     }
 }
 
-impl Book {
+impl TransactionBook {
     /// Returns the book of `total` transactions from `senders` accounts.
     pub(super) fn new(total: usize, senders: usize) -> Self {
-        let entry = Entry {
+        let entry = TxEntry {
             state: TxState::Planned,
-            due: None,
+            due_at: None,
         };
         Self {
             entries: vec![entry; total],
-            senders: vec![Turns::default(); senders],
-            unanswered: 0,
+            senders: vec![SenderQueue::default(); senders],
+            unanswered_requests: 0,
             newest_final: None,
             offered: 0,
             accepted: 0,
             finalised: 0,
-            refusals: Failures::default(),
-            until_accepted: Latencies::default(),
-            until_final: Latencies::default(),
-            until_outcome: Latencies::default(),
+            refusals: FailureCounts::default(),
+            accept_latencies: Latencies::default(),
+            finality_latencies: Latencies::default(),
+            outcome_latencies: Latencies::default(),
         }
     }
 
-    /// Returns the transaction that a sender sends in a turn that was due at `due`; `None` when it has none left.
-    pub(super) fn take(&mut self, sender: usize, due: Instant) -> Option<usize> {
-        let turns = &mut self.senders[sender];
-        let index = match turns.refused.pop_first() {
+    /// Marks a sender's next transaction as sent, in a turn that was due at `due`, and returns its
+    /// index. Returns `None` if the sender has no transaction left.
+    pub(super) fn take(&mut self, sender: usize, due_at: Instant) -> Option<usize> {
+        let queue = &mut self.senders[sender];
+        let index = match queue.refused.pop_first() {
             Some(index) => index,
             None => {
-                let next = sender + turns.sent * self.senders.len();
+                let next = sender + queue.sent_count * self.senders.len();
                 if next >= self.entries.len() {
                     return None;
                 }
-                self.senders[sender].sent += 1;
+                self.senders[sender].sent_count += 1;
                 next
             }
         };
-        self.entries[index] = Entry {
+
+        self.entries[index] = TxEntry {
             state: TxState::Sent,
-            due: Some(due),
+            due_at: Some(due_at),
         };
         self.offered += 1;
-        self.unanswered += 1;
+        self.unanswered_requests += 1;
         Some(index)
     }
 
-    /// Takes the refused transactions before an accepted one of the same sender, to be sent again: nothing else would
-    /// close these gaps once the load has ended.
+    /// Marks as sent, and returns, each refused transaction that precedes an accepted transaction
+    /// of the same sender. The caller must resend them, because nothing else closes these nonce
+    /// gaps once the load has ended.
     pub(super) fn take_gaps(&mut self) -> Vec<usize> {
-        let step = self.senders.len();
+        // The indices of one sender's transactions are this far apart.
+        let stride = self.senders.len();
         let mut gaps = Vec::new();
-        for (sender, turns) in self.senders.iter_mut().enumerate() {
-            let Some(first) = turns.refused.first() else {
+        for (sender, queue) in self.senders.iter_mut().enumerate() {
+            let Some(first_refused) = queue.refused.first() else {
                 continue;
             };
-            let end = sender + turns.sent * step;
-            let waits = |index: &usize| self.entries[*index].state == TxState::Accepted;
-            if let Some(last) = (*first..end).step_by(step).rfind(waits) {
-                let behind = turns.refused.split_off(&last);
-                gaps.extend(std::mem::replace(&mut turns.refused, behind));
+
+            let first_unsent = sender + queue.sent_count * stride;
+            let is_accepted = |index: &usize| self.entries[*index].state == TxState::Accepted;
+            let last_accepted = (*first_refused..first_unsent)
+                .step_by(stride)
+                .rfind(is_accepted);
+            if let Some(last_accepted) = last_accepted {
+                // Refusals after the last accepted transaction block nothing, so they stay refused.
+                let later_refusals = queue.refused.split_off(&last_accepted);
+                gaps.extend(std::mem::replace(&mut queue.refused, later_refusals));
             }
         }
+
         for index in &gaps {
-            self.entries[*index] = Entry {
+            self.entries[*index] = TxEntry {
                 state: TxState::Sent,
-                due: None,
+                due_at: None,
             };
         }
-        self.unanswered += gaps.len();
+        self.unanswered_requests += gaps.len();
         gaps
     }
 
-    /// Records a node's answer to a transaction, which was sent once since its last answer.
+    /// Records a node's answer to a transaction. Call this exactly once for each time it was sent.
     pub(super) fn answer(&mut self, index: usize, error: Option<&RpcError>, now: Instant) {
-        self.unanswered -= 1;
-        let Entry { state, due } = self.entries[index];
+        self.unanswered_requests -= 1;
+        let TxEntry { state, due_at } = self.entries[index];
         match error {
             None => {
-                if let Some(due) = due {
-                    let latency = now.saturating_duration_since(due);
-                    self.until_accepted.record(latency);
+                if let Some(due_at) = due_at {
+                    let latency = now.saturating_duration_since(due_at);
+                    self.accept_latencies.record(latency);
                 }
                 if state != TxState::Final {
                     self.entries[index].state = TxState::Accepted;
                     self.accepted += 1;
                 }
             }
-            // Its block came before the answer, which was lost.
+            // The transaction is already in a block, so only the node's answer was lost.
             Some(_) if state == TxState::Final => {}
             Some(error) => {
                 self.entries[index].state = TxState::Refused;
                 let sender = index % self.senders.len();
                 self.senders[sender].refused.insert(index);
                 self.refusals.add(error);
-                if let Some(due) = due {
-                    let latency = now.saturating_duration_since(due);
-                    self.until_outcome.record(latency);
+                if let Some(due_at) = due_at {
+                    let latency = now.saturating_duration_since(due_at);
+                    self.outcome_latencies.record(latency);
                 }
             }
         }
@@ -199,7 +215,7 @@ impl Book {
 
     /// Records that a transaction was seen in a block.
     pub(super) fn include(&mut self, index: usize, now: Instant) {
-        let Entry { state, due } = self.entries[index];
+        let TxEntry { state, due_at } = self.entries[index];
         match state {
             TxState::Final => return,
             TxState::Accepted => {}
@@ -210,48 +226,56 @@ impl Book {
             }
             TxState::Planned | TxState::Sent => self.accepted += 1,
         }
+
         self.entries[index].state = TxState::Final;
         self.finalised += 1;
         self.newest_final = Some(index);
-        if let Some(due) = due {
-            let latency = now.saturating_duration_since(due);
-            self.until_final.record(latency);
+
+        if let Some(due_at) = due_at {
+            let latency = now.saturating_duration_since(due_at);
+            self.finality_latencies.record(latency);
+            // The outcome of a refused request was recorded with the refusal.
             if state != TxState::Refused {
-                self.until_outcome.record(latency);
+                self.outcome_latencies.record(latency);
             }
         }
     }
 
-    /// Whether a transaction is sent and neither refused nor final yet.
+    /// Returns whether a transaction is sent and neither refused nor final yet.
     pub(super) fn is_open(&self, index: usize) -> bool {
         matches!(self.entries[index].state, TxState::Sent | TxState::Accepted)
     }
 
-    /// Whether a transaction was refused when it was sent last.
+    /// Returns whether the latest attempt to send a transaction was refused.
     pub(super) fn is_refused(&self, index: usize) -> bool {
         self.entries[index].state == TxState::Refused
     }
 
-    /// Whether every request was answered, and everything accepted is final.
+    /// Returns whether every request was answered, and everything accepted is final.
     pub(super) fn is_settled(&self) -> bool {
-        self.unanswered == 0 && self.finalised == self.accepted
+        self.unanswered_requests == 0 && self.finalised == self.accepted
     }
 
     /// Returns the accepted transactions that are not final.
     pub(super) fn unfinished(&self) -> Vec<usize> {
-        let entries = self.entries.iter().enumerate();
-        let accepted = entries.filter(|(_, entry)| entry.state == TxState::Accepted);
-        accepted.map(|(index, _)| index).collect()
+        self.indices_in_state(TxState::Accepted)
     }
 
     /// Returns the final transactions.
-    pub(super) fn final_ones(&self) -> Vec<usize> {
-        let entries = self.entries.iter().enumerate();
-        let accepted = entries.filter(|(_, entry)| entry.state == TxState::Final);
-        accepted.map(|(index, _)| index).collect()
+    pub(super) fn final_indices(&self) -> Vec<usize> {
+        self.indices_in_state(TxState::Final)
     }
 
-    /// Returns the transaction that was seen in a block last.
+    fn indices_in_state(&self, state: TxState) -> Vec<usize> {
+        self.entries
+            .iter()
+            .enumerate()
+            .filter(|(_, entry)| entry.state == state)
+            .map(|(index, _)| index)
+            .collect()
+    }
+
+    /// Returns the transaction that was most recently seen in a block.
     pub(super) fn newest_final(&self) -> Option<usize> {
         self.newest_final
     }
@@ -274,7 +298,7 @@ mod tests {
 
     #[test]
     fn senders_take_turns_in_the_order_of_their_nonces() {
-        let (mut book, now) = (Book::new(5, 2), Instant::now());
+        let (mut book, now) = (TransactionBook::new(5, 2), Instant::now());
         let taken: Vec<_> = [0, 1, 0, 1, 0, 1, 0]
             .map(|sender| book.take(sender, now))
             .to_vec();
@@ -285,7 +309,7 @@ mod tests {
 
     #[test]
     fn a_refused_transaction_is_the_next_of_its_sender() {
-        let (mut book, now) = (Book::new(6, 2), Instant::now());
+        let (mut book, now) = (TransactionBook::new(6, 2), Instant::now());
         assert_eq!(
             [0, 0].map(|sender| book.take(sender, now)),
             [Some(0), Some(2)]
@@ -302,7 +326,7 @@ mod tests {
 
     #[test]
     fn latencies_run_from_when_the_last_attempt_was_due() {
-        let (mut book, start) = (Book::new(1, 1), Instant::now());
+        let (mut book, start) = (TransactionBook::new(1, 1), Instant::now());
         let at = |ms| start + Duration::from_millis(ms);
         book.take(0, at(0));
         book.answer(0, Some(&refused("full")), at(1));
@@ -312,15 +336,15 @@ mod tests {
         book.include(0, at(140));
         book.include(0, at(900));
         assert!(book.is_settled());
-        let accepted = book.until_accepted.percentiles().unwrap();
-        let finalised = book.until_final.percentiles().unwrap();
+        let accepted = book.accept_latencies.percentiles().unwrap();
+        let finalised = book.finality_latencies.percentiles().unwrap();
         assert!((accepted.max - 10.0).abs() < 0.1, "{accepted:?}");
         assert!((finalised.max - 40.0).abs() < 0.1, "{finalised:?}");
     }
 
     #[test]
     fn each_request_has_one_outcome() {
-        let (mut book, start) = (Book::new(2, 2), Instant::now());
+        let (mut book, start) = (TransactionBook::new(2, 2), Instant::now());
         let at = |ms| start + Duration::from_millis(ms);
         for sender in 0..2 {
             book.take(sender, at(0));
@@ -330,13 +354,13 @@ mod tests {
         book.answer(0, None, at(110));
         book.include(0, at(140));
         book.include(1, at(900));
-        let within = [4.0, 30.0, 50.0, 1e3].map(|ms| book.until_outcome.count_within(ms));
+        let within = [4.0, 30.0, 50.0, 1e3].map(|ms| book.outcome_latencies.count_within(ms));
         assert_eq!((within, book.offered), ([0, 2, 3, 3], 3));
     }
 
     #[test]
-    fn a_block_counts_more_than_a_lost_answer() {
-        let (mut book, now) = (Book::new(3, 3), Instant::now());
+    fn inclusion_in_a_block_overrides_a_refusal() {
+        let (mut book, now) = (TransactionBook::new(3, 3), Instant::now());
         for sender in 0..3 {
             book.take(sender, now);
         }
@@ -350,13 +374,13 @@ mod tests {
         assert!(book.is_settled());
         assert_eq!((book.accepted, book.finalised), (3, 3));
         assert_eq!(book.take(2, now), None);
-        assert_eq!(book.final_ones(), [0, 1, 2]);
+        assert_eq!(book.final_indices(), [0, 1, 2]);
     }
 
     #[test]
     fn only_gaps_before_accepted_transactions_are_closed() {
         // Two senders: 0, 2, 4, 6 are of the one, 1, 3, 5, 7 of the other.
-        let (mut book, now) = (Book::new(8, 2), Instant::now());
+        let (mut book, now) = (TransactionBook::new(8, 2), Instant::now());
         for turn in 0..8 {
             book.take(turn % 2, now);
         }

@@ -1,7 +1,7 @@
 //! The contracts of the workloads, and the data of their calls.
 //!
-//! The sources lie in `contracts/`, each with the code that `vyper NAME.vy > NAME.hex` makes of it (Vyper 0.4.3); the
-//! tests of the Python clients compile them again and compare.
+//! The sources are in `contracts/`, each with the bytecode from `vyper NAME.vy > NAME.hex`
+//! (Vyper 0.4.3). The tests of the Python clients recompile the sources and compare the results.
 
 use alloy_primitives::{Address, B256, Bytes, U256, keccak256};
 
@@ -10,7 +10,7 @@ const POOL: &str = include_str!("contracts/pool.hex");
 const ROUTER: &str = include_str!("contracts/router.hex");
 
 /// Returns creation code, followed by the arguments of its constructor.
-fn creation(code: &str, arguments: &[Address]) -> Bytes {
+fn creation_code(code: &str, arguments: &[Address]) -> Bytes {
     let code = hex::decode(code.trim().trim_start_matches("0x"));
     let mut code = code.expect("the checked-in code is hexadecimal");
     code.extend(arguments.iter().flat_map(|address| address.into_word().0));
@@ -19,17 +19,17 @@ fn creation(code: &str, arguments: &[Address]) -> Bytes {
 
 /// Returns the creation code of an ERC-20 token.
 pub(super) fn token() -> Bytes {
-    creation(TOKEN, &[])
+    creation_code(TOKEN, &[])
 }
 
 /// Returns the creation code of a pool that sells one token for another.
-pub(super) fn pool(paid: Address, sold: Address) -> Bytes {
-    creation(POOL, &[paid, sold])
+pub(super) fn pool(token_in: Address, token_out: Address) -> Bytes {
+    creation_code(POOL, &[token_in, token_out])
 }
 
 /// Returns the creation code of a router that swaps a token through two pools.
-pub(super) fn router(paid: Address, first: Address, second: Address) -> Bytes {
-    creation(ROUTER, &[paid, first, second])
+pub(super) fn router(token_in: Address, first_pool: Address, second_pool: Address) -> Bytes {
+    creation_code(ROUTER, &[token_in, first_pool, second_pool])
 }
 
 /// Returns the data of a call in Ethereum's contract ABI; each argument takes one word.
@@ -39,11 +39,13 @@ pub(super) fn call(signature: &str, arguments: impl IntoIterator<Item = B256>) -
     data.into()
 }
 
-/// Returns the call that gives tokens to each holder, and lets `spender`, unless it is zero, move them.
+/// Returns the call that gives tokens to each holder, and lets `spender` move them unless `spender`
+/// is the zero address.
 pub(super) fn mint(holders: &[Address], amount: U256, spender: Address) -> Bytes {
-    // The list stands behind the other arguments; in its place is where it begins.
-    let begins = U256::from(3 * 32);
-    let head = [begins.into(), amount.into(), spender.into_word()];
+    // The ABI puts a dynamic array after the other arguments, and its offset in the array's place.
+    let holders_offset = U256::from(3 * 32);
+    let head = [holders_offset.into(), amount.into(), spender.into_word()];
+
     let length = U256::from(holders.len()).into();
     let holders = holders.iter().map(|holder| holder.into_word());
     let arguments = head.into_iter().chain([length]).chain(holders);

@@ -21,26 +21,29 @@ pub(crate) fn run(args: &DiskArgs) -> anyhow::Result<ExitCode> {
     if args.output.json {
         output::print_json(&usage)?;
     } else {
-        output::print(&text(&usage))?;
+        output::print(&render_usage(&usage))?;
     }
     Ok(ExitCode::SUCCESS)
 }
 
-fn text(usage: &DiskUsage) -> String {
+fn render_usage(usage: &DiskUsage) -> String {
     let number = |number: Option<u64>| number.map_or_else(|| "-".to_owned(), |n| n.to_string());
-    let each =
+    // Rounds to the nearest byte.
+    let per_transaction =
         |bytes: u64| number((bytes + usage.transactions / 2).checked_div(usage.transactions));
+
     let facts = table::facts(&[
         ("Transactions", usage.transactions.to_string()),
         ("Bytes on disk", usage.bytes.to_string()),
-        ("Per transaction", each(usage.bytes)),
+        ("Per transaction", per_transaction(usage.bytes)),
         ("Sparse bytes", usage.sparse_bytes.to_string()),
     ]);
+
     let row = |part: &DiskPart| {
         [
             table::plain(part.name.clone()),
             table::plain(part.bytes.to_string()),
-            table::plain(each(part.bytes)),
+            table::plain(per_transaction(part.bytes)),
             table::plain(number(part.entries)),
             table::plain(number(part.stored_bytes)),
         ]

@@ -1,4 +1,5 @@
-//! `axolotl bench --find-max`: runs the steps of the search for the highest rate, and with `--overload` some beyond it.
+//! `axolotl bench --find-max`: runs the steps of the search for the highest sustained rate. With
+//! `--overload`, it then runs a few steps above that rate.
 
 use std::{
     fmt::Write as _,
@@ -13,7 +14,7 @@ use axolotl_client::{
 use serde::Serialize;
 
 use super::{
-    FindGateway, Interrupt, LoadArgs,
+    CtrlCHandler, FindGateway, LoadArgs,
     latency::Percentiles,
     plot::{Chart, Line, Tick},
     report::{Pace, Report},
@@ -22,29 +23,31 @@ use super::{
 };
 
 /// A rate is sustained when this share of all transactions is final within `--max-p99`.
-const IN_TIME: f64 = 0.99;
-/// Below this share in time, a rate is not tried once more.
-const OVERLOADED: f64 = 0.9;
-/// Part of the signature limit at which the search for the highest rate starts.
-const FIRST_RATE: f64 = 1.0 / 8.0;
-/// Least transactions of a step of the search: ten may be late, so that one stall of the machine decides nothing.
-const LEAST_OF_STEP: f64 = 1_000.0;
+const SUSTAINED_SHARE: f64 = 0.99;
+/// If a smaller share than this is final in time, the system is overloaded and the rate is not
+/// tried again.
+const OVERLOADED_SHARE: f64 = 0.9;
+/// The fraction of the [signature limit](crate::SignatureLimit) at which the search starts.
+const FIRST_RATE_FRACTION: f64 = 1.0 / 8.0;
+/// The fewest transactions in a step of the search. Ten of them may be late, so a single stall of
+/// the machine does not decide the step.
+const MIN_TRANSACTIONS_PER_STEP: f64 = 1_000.0;
 
 /// Multiples of the highest rate that are offered with `--overload`.
-const OVERLOADS: [f64; 3] = [1.5, 2.0, 3.0];
+const OVERLOAD_FACTORS: [f64; 3] = [1.5, 2.0, 3.0];
 
 /// One run of the search for the highest rate.
 #[derive(Clone, Debug, Serialize)]
 pub struct RateTrial {
     /// Transactions per second.
     pub rate: f64,
-    /// Share of them that was final within `--max-p99`.
+    /// Share of the transactions that was final within `--max-p99`.
     pub in_time: f64,
-    /// Final per second.
+    /// Goodput: transactions that became final per second.
     pub finalised_per_s: f64,
     /// Accepted transactions that were not final after the run, whatever became of them.
     pub unfinished: usize,
-    /// Latencies until they were final, milliseconds.
+    /// Latencies until the transactions were final, milliseconds.
     pub final_ms: Option<Percentiles>,
     /// Largest resident set of a node on this machine, MB (10^6 bytes).
     pub node_rss_mb_max: Option<f64>,
@@ -53,15 +56,16 @@ pub struct RateTrial {
 /// The highest rate that a system sustains, and how it was found.
 #[derive(Clone, Debug, Serialize)]
 pub struct Highest {
-    /// Transactions per second; `None` when not even one was final in time.
+    /// Transactions per second; `None` if no rate was sustained.
     pub rate: Option<f64>,
     /// The time within which 99 % had to be final, milliseconds.
     pub max_p99_ms: f64,
-    /// The rate over the signature limit.
+    /// The rate divided by the signature limit.
     pub of_signature_limit: Option<f64>,
     /// All runs, in their order.
     pub steps: Vec<RateTrial>,
-    /// Goodput at three times the highest rate over the largest goodput of all runs, with `--overload`.
+    /// With `--overload`, the goodput at three times the highest rate, divided by the largest
+    /// goodput of all runs.
     pub kept_under_overload: Option<f64>,
     /// The report of the last run at the highest rate.
     pub report: Option<Report>,
@@ -77,48 +81,54 @@ pub async fn find_max(args: &LoadArgs, gateway_at: FindGateway) -> anyhow::Resul
         args.rate != Some(0.0),
         Usage("--find-max starts at --rate: it must be above 0".to_owned())
     );
+
     let mut system = System::prepare(args, gateway_at).await?;
     let limit = system.limit.transactions_per_s;
-    let mut search = Search::new(args.rate.unwrap_or(limit * FIRST_RATE).round());
+    let mut search = Search::new(args.rate.unwrap_or(limit * FIRST_RATE_FRACTION).round());
     let max_p99_ms = args.max_p99.as_secs_f64() * 1e3;
-    let mut interrupt = Interrupt::new();
-    let (mut steps, mut best) = (Vec::new(), None);
+    let mut interrupt = CtrlCHandler::new();
+
+    let mut steps = Vec::new();
+    let mut highest_rate_report = None;
     let started = Instant::now();
     while let Some(rate) = search.next_rate() {
-        let duration = Duration::from_secs_f64(LEAST_OF_STEP / rate).max(args.duration);
+        let duration = Duration::from_secs_f64(MIN_TRANSACTIONS_PER_STEP / rate).max(args.duration);
         let report = system
             .run(args, Pace::Rate(rate), duration, &mut interrupt)
             .await?;
         if report.interrupted {
             break;
         }
+
         let step = RateTrial::new(rate, &report, max_p99_ms);
         let in_time = step.in_time;
         search.record(match in_time {
-            share if share >= IN_TIME => Outcome::Sustained,
-            share if share >= OVERLOADED => Outcome::Missed,
+            share if share >= SUSTAINED_SHARE => Outcome::Sustained,
+            share if share >= OVERLOADED_SHARE => Outcome::Missed,
             _ => Outcome::Overloaded,
         });
         steps.push(step);
         if search.highest() == Some(rate) {
-            best = Some(report);
+            highest_rate_report = Some(report);
         }
-        let each = started.elapsed() / u32::try_from(steps.len()).unwrap_or(u32::MAX);
-        let left = each * u32::try_from(search.steps_left()).unwrap_or(u32::MAX);
+
+        let time_per_step = started.elapsed() / u32::try_from(steps.len()).unwrap_or(u32::MAX);
+        let time_left = time_per_step * u32::try_from(search.steps_left()).unwrap_or(u32::MAX);
         output::note(&format!(
             "step {}: {rate:.0} per second, {:.1} % final within {max_p99_ms:.0} ms; about {} s left",
             steps.len(),
             in_time * 100.0,
-            left.as_secs()
+            time_left.as_secs()
         ));
     }
+
     let rate = search.highest();
     let mut kept_under_overload = None;
-    // Not after a search that was ended early.
+    // Skip the overload runs if the search was interrupted.
     let sustained = rate.filter(|_| args.overload && search.next_rate().is_none());
     for rate in sustained
         .iter()
-        .flat_map(|rate| OVERLOADS.map(|times| (rate * times).round()))
+        .flat_map(|rate| OVERLOAD_FACTORS.map(|times| (rate * times).round()))
     {
         let report = system
             .run(args, Pace::Rate(rate), args.duration, &mut interrupt)
@@ -127,22 +137,26 @@ pub async fn find_max(args: &LoadArgs, gateway_at: FindGateway) -> anyhow::Resul
             kept_under_overload = None;
             break;
         }
+
         steps.push(RateTrial::new(rate, &report, max_p99_ms));
-        let largest = steps.iter().map(|step| step.finalised_per_s);
-        let largest = largest.fold(f64::MIN_POSITIVE, f64::max);
-        kept_under_overload = Some(report.finalised_per_s / largest);
+        let max_goodput = steps
+            .iter()
+            .map(|step| step.finalised_per_s)
+            .fold(f64::MIN_POSITIVE, f64::max);
+        kept_under_overload = Some(report.finalised_per_s / max_goodput);
         output::note(&format!(
             "overload: {rate:.0} per second offered, {:.0} final",
             report.finalised_per_s
         ));
     }
+
     Ok(Highest {
         rate,
         max_p99_ms,
         kept_under_overload,
         of_signature_limit: rate.map(|rate| rate / limit),
         steps,
-        report: best,
+        report: highest_rate_report,
     })
 }
 
@@ -164,16 +178,16 @@ impl Highest {
     /// Returns the result as text for people.
     pub fn text(&self) -> String {
         let row = |step: &RateTrial| {
-            let latency = |of: fn(&Percentiles) -> f64| {
-                let found = step.final_ms.as_ref().map(of);
+            let latency = |value_of: fn(&Percentiles) -> f64| {
+                let found = step.final_ms.as_ref().map(value_of);
                 table::plain(found.map_or("-".to_owned(), |ms| format!("{ms:.1}")))
             };
             [
                 table::plain(format!("{:.0}", step.rate)),
                 table::plain(format!("{:.1}", step.finalised_per_s)),
                 table::plain(format!("{:.1} %", step.in_time * 100.0)),
-                latency(|all| all.p50),
-                latency(|all| all.p99),
+                latency(|percentiles| percentiles.p50),
+                latency(|percentiles| percentiles.p99),
                 table::plain(step.unfinished.to_string()),
             ]
         };
@@ -194,6 +208,7 @@ impl Highest {
                 kept * 100.0
             );
         }
+
         let limit = self.max_p99_ms;
         match (self.rate, self.of_signature_limit, &self.report) {
             (Some(rate), Some(ratio), Some(report)) => format!(
@@ -211,43 +226,49 @@ impl Highest {
     pub(super) fn charts(&self) -> Vec<Chart> {
         let mut steps: Vec<&RateTrial> = self.steps.iter().collect();
         steps.sort_by(|a, b| a.rate.total_cmp(&b.rate));
-        let line = |name: &str, of: fn(&Percentiles) -> f64| Line {
-            name: name.to_owned(),
-            points: steps
-                .iter()
-                .filter_map(|step| Some((step.rate, of(step.final_ms.as_ref()?))))
-                .collect(),
-        };
-        // Rates close to each other would have their labels on top of each other.
-        let apart = steps.last().map_or(1.0, |step| step.rate / 12.0);
+
+        // Skip ticks that are close together, because their labels would overlap.
+        let min_tick_gap = steps.last().map_or(1.0, |step| step.rate / 12.0);
         let mut ticks: Vec<Tick> = vec![(0.0, "0".to_owned())];
         for step in &steps {
-            if ticks
+            let has_room = ticks
                 .last()
-                .is_none_or(|(last, _)| step.rate - last >= apart)
-            {
+                .is_none_or(|(last, _)| step.rate - last >= min_tick_gap);
+            if has_room {
                 ticks.push((step.rate, format!("{:.0}", step.rate)));
             }
         }
-        let goodput = |name: &str, of: fn(&RateTrial) -> f64| Line {
+
+        let latency_line = |name: &str, value_of: fn(&Percentiles) -> f64| Line {
             name: name.to_owned(),
-            points: steps.iter().map(|step| (step.rate, of(step))).collect(),
+            points: steps
+                .iter()
+                .filter_map(|step| Some((step.rate, value_of(step.final_ms.as_ref()?))))
+                .collect(),
         };
-        let chart = |title: &str, up: &str, lines| Chart {
+        let rate_line = |name: &str, value_of: fn(&RateTrial) -> f64| Line {
+            name: name.to_owned(),
+            points: steps
+                .iter()
+                .map(|step| (step.rate, value_of(step)))
+                .collect(),
+        };
+        let chart = |title: &str, y_label: &str, lines| Chart {
             title: title.to_owned(),
-            across: "transactions offered per second".to_owned(),
+            x_label: "transactions offered per second".to_owned(),
             ticks: ticks.clone(),
-            up: up.to_owned(),
+            y_label: y_label.to_owned(),
             lines,
         };
+
         let rates = vec![
-            goodput("offered", |step| step.rate),
-            goodput("final", |step| step.finalised_per_s),
+            rate_line("offered", |step| step.rate),
+            rate_line("final", |step| step.finalised_per_s),
         ];
         let latencies = vec![
-            line("p50", |all| all.p50),
-            line("p99", |all| all.p99),
-            line("longest", |all| all.max),
+            latency_line("p50", |percentiles| percentiles.p50),
+            latency_line("p99", |percentiles| percentiles.p99),
+            latency_line("longest", |percentiles| percentiles.max),
         ];
         vec![
             chart(

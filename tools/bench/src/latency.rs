@@ -1,15 +1,15 @@
-//! Latencies as a histogram of high dynamic range (HdrHistogram): three significant digits from a microsecond to an
-//! hour, in memory that does not grow with the number of values.
+//! Latencies as a high dynamic range histogram (HdrHistogram). It keeps three significant digits
+//! from a microsecond to an hour, in memory that does not grow with the number of values.
 
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
-/// Longest latency that is recorded as it is, microseconds: an hour. Longer ones count as this.
-const LONGEST_US: u64 = 3_600_000_000;
+/// The longest latency that can be recorded: an hour. Longer latencies are clamped to this value.
+const MAX_LATENCY_US: u64 = 3_600_000_000;
 /// Significant digits of a recorded value.
-const DIGITS: u8 = 3;
+const SIGNIFICANT_DIGITS: u8 = 3;
 /// Points of a curve for each factor of ten in `1 / (1 - quantile)`.
 const POINTS_PER_DECADE: u32 = 20;
 
@@ -20,21 +20,21 @@ pub(super) struct Latencies(Histogram<u64>);
 /// Percentiles of latencies, milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub struct Percentiles {
-    /// Half are at most this.
+    /// The median.
     pub p50: f64,
-    /// Nine of ten are at most this.
+    /// The 90th percentile.
     pub p90: f64,
-    /// 99 of 100 are at most this.
+    /// The 99th percentile.
     pub p99: f64,
-    /// 999 of 1,000 are at most this.
+    /// The 99.9th percentile.
     pub p999: f64,
-    /// The longest.
+    /// The longest latency.
     pub max: f64,
 }
 
 impl Default for Latencies {
     fn default() -> Self {
-        let histogram = Histogram::new_with_bounds(1, LONGEST_US, DIGITS);
+        let histogram = Histogram::new_with_bounds(1, MAX_LATENCY_US, SIGNIFICANT_DIGITS);
         Self(histogram.expect("the bounds are those of a histogram"))
     }
 }
@@ -47,11 +47,11 @@ impl Latencies {
     }
 
     /// Returns the latency that the share `quantile` of all does not exceed, milliseconds.
-    fn at(&self, quantile: f64) -> f64 {
+    fn quantile_ms(&self, quantile: f64) -> f64 {
         self.0.value_at_quantile(quantile) as f64 / 1e3
     }
 
-    /// Returns how many latencies were at most so long, milliseconds.
+    /// Returns how many latencies were at most `limit_ms`.
     pub(super) fn count_within(&self, limit_ms: f64) -> u64 {
         self.0.count_between(0, (limit_ms * 1e3) as u64)
     }
@@ -59,26 +59,28 @@ impl Latencies {
     /// Returns the percentiles; `None` when nothing was recorded.
     pub(super) fn percentiles(&self) -> Option<Percentiles> {
         (!self.0.is_empty()).then(|| Percentiles {
-            p50: self.at(0.5),
-            p90: self.at(0.9),
-            p99: self.at(0.99),
-            p999: self.at(0.999),
-            max: self.at(1.0),
+            p50: self.quantile_ms(0.5),
+            p90: self.quantile_ms(0.9),
+            p99: self.quantile_ms(0.99),
+            p999: self.quantile_ms(0.999),
+            max: self.quantile_ms(1.0),
         })
     }
 
-    /// Returns points `(log10(1 / (1 - quantile)), milliseconds)`: 0 is the smallest value, 2 the 99th percentile. The
-    /// last point is the largest quantile for which there are enough values.
+    /// Returns points `(log10(1 / (1 - quantile)), milliseconds)`. The first coordinate counts the
+    /// quantile's nines: 0 is the smallest value, and 2 the 99th percentile. The last point is the
+    /// largest quantile for which there are enough values.
     pub(super) fn curve(&self) -> Vec<(f64, f64)> {
         if self.0.is_empty() {
             return Vec::new();
         }
-        let end = (self.0.len() as f64).log10();
-        let steps = (end * f64::from(POINTS_PER_DECADE)).floor() as u32;
-        let places = (0..=steps).map(|step| f64::from(step) / f64::from(POINTS_PER_DECADE));
-        places
-            .chain([end])
-            .map(|place| (place, self.at(1.0 - 10f64.powf(-place))))
+
+        let max_nines = (self.0.len() as f64).log10();
+        let steps = (max_nines * f64::from(POINTS_PER_DECADE)).floor() as u32;
+        (0..=steps)
+            .map(|step| f64::from(step) / f64::from(POINTS_PER_DECADE))
+            .chain([max_nines])
+            .map(|nines| (nines, self.quantile_ms(1.0 - 10f64.powf(-nines))))
             .collect()
     }
 }
@@ -112,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn values_out_of_range_are_kept_at_its_ends() {
+    fn values_out_of_range_are_clamped() {
         let mut latencies = Latencies::default();
         latencies.record(Duration::ZERO);
         latencies.record(Duration::MAX);

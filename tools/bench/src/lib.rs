@@ -1,10 +1,12 @@
 //! `axolotl bench`: measures the throughput and latency of a running system.
 //!
-//! Transactions are signed beforehand, by accounts that the run creates and funds from the development accounts (or
-//! from `--funder-key-file`). In an **open loop** (`--rate`), transaction `i` is due at `start + i / rate`, no matter how
-//! slow the answers are, and its latency is measured from that moment, so that a system that stalls cannot hide it. In a
-//! **closed loop** (`--in-flight`), the next transaction is sent when one is final. A transaction counts as final when
-//! one node shows a block with it, which is when its receipt exists.
+//! Transactions are signed beforehand, by accounts that the run creates and funds from the
+//! development accounts (or from `--funder-key-file`). A transaction counts as final when one node
+//! shows a block that contains it, which is when its receipt exists.
+//!
+//! In an **open loop** (`--rate`), transaction `i` is due at `start + i / rate`, however slow the
+//! answers are. Its latency is measured from that moment, so a system cannot hide a stall. In a
+//! **closed loop** (`--in-flight`), the next transaction is sent when an earlier one is final.
 //!
 //! ```text
 //! treasury ─▶ workload (contracts) ─▶ plan (signed) ─▶ load ─▶ nodes
@@ -12,8 +14,9 @@
 //!                                     report ◀── book ◀─┴─ watch ◀┘
 //! ```
 //!
-//! The bench shares the machine with the nodes that it measures; its own CPU time is in the report. What the machine
-//! could do at most, the signature limit, is measured in the same run.
+//! The bench shares the machine with the nodes that it measures, so the report includes its own CPU
+//! time. Each run also measures the *signature limit*: the rate that the machine would reach if the
+//! nodes did nothing but check signatures.
 
 mod book;
 mod contracts;
@@ -36,12 +39,7 @@ mod treasury;
 mod watch;
 mod workload;
 
-use std::{
-    num::NonZeroUsize,
-    path::{Path, PathBuf},
-    process::ExitCode,
-    time::Duration,
-};
+use std::{num::NonZeroUsize, path::PathBuf, process::ExitCode, time::Duration};
 
 use anyhow::Context;
 use axolotl_client::{
@@ -65,9 +63,9 @@ pub use self::{
     workload::Workload,
 };
 use self::{
-    load::Stop,
+    load::StopSignal,
     plot::Chart,
-    run::{System, transactions_of},
+    run::{System, transaction_count},
 };
 
 /// Arguments of `axolotl bench`.
@@ -175,30 +173,36 @@ pub struct LoadArgs {
     output: OutputArgs,
 }
 
-/// Transactions per second when none are named.
+/// Transactions per second if `--rate` is not given.
 const DEFAULT_RATE: f64 = 100.0;
 /// Largest share of reads: a run without a transaction has nothing to read about.
-const MAX_READS: f64 = 0.99;
+const MAX_READ_SHARE: f64 = 0.99;
 /// Exit code of a program that was ended by Ctrl-C, as shells count it.
 const EXIT_INTERRUPTED: i32 = 130;
 
-/// Ctrl-C: once, the load ends early, and what it has measured is reported; twice, the program ends.
-struct Interrupt {
+/// Handles Ctrl-C. The first press ends the load early, and the results so far are reported. The
+/// second press exits the program.
+struct CtrlCHandler {
     stop: tokio::sync::watch::Sender<bool>,
-    listens: bool,
+    is_listening: bool,
 }
 
-impl Interrupt {
-    /// Returns one that does not listen yet: until a load runs there is nothing to report, and Ctrl-C ends the program.
+impl CtrlCHandler {
+    /// Creates a handler that does not listen yet. Until a load runs there is nothing to report, so
+    /// Ctrl-C may end the program as usual.
     fn new() -> Self {
         let (stop, _) = tokio::sync::watch::channel(false);
-        let listens = false;
-        Self { stop, listens }
+        Self {
+            stop,
+            is_listening: false,
+        }
     }
 
-    /// Listens from now on.
-    fn listen(&mut self) -> Stop {
-        if !std::mem::replace(&mut self.listens, true) {
+    /// Starts listening for Ctrl-C on the first call, and returns the signal that the first press
+    /// sets.
+    fn listen(&mut self) -> StopSignal {
+        if !self.is_listening {
+            self.is_listening = true;
             let stop = self.stop.clone();
             tokio::spawn(async move {
                 if tokio::signal::ctrl_c().await.is_ok() {
@@ -231,6 +235,7 @@ pub async fn run(
         Some(BenchCommand::Disk(args)) => return disk::run(args),
         None => {}
     }
+
     let mut args = args.load;
     args.rpc = Vec::from_iter(list(&args.rpc.join(",")).map(str::to_owned));
     args.found = args
@@ -238,6 +243,7 @@ pub async fn run(
         .is_empty()
         .then(|| locate(&args.registry))
         .transpose()?;
+
     let is_clean = if args.find_max {
         let highest = find_max(&args, gateway_at).await?;
         print(&args, &highest, &highest.text())?;
@@ -265,26 +271,28 @@ fn print(args: &LoadArgs, report: &impl Serialize, text: &str) -> anyhow::Result
 }
 
 fn write_plot(args: &LoadArgs, charts: &[Chart]) -> anyhow::Result<()> {
-    let write = |path: &Path| {
-        std::fs::write(path, plot::document(charts))
-            .with_context(|| format!("--plot {}: cannot be written", path.display()))
+    let Some(path) = &args.plot else {
+        return Ok(());
     };
-    args.plot.as_deref().map_or(Ok(()), write)
+    std::fs::write(path, plot::document(charts))
+        .with_context(|| format!("--plot {}: cannot be written", path.display()))
 }
 
 impl LoadArgs {
-    /// Returns how transactions are handed in.
+    /// Validates `--reads` and `--rate`, and returns the pace at which transactions are submitted.
     fn pace(&self) -> Result<Pace, Usage> {
-        if !(0.0..=MAX_READS).contains(&self.reads) {
+        if !(0.0..=MAX_READ_SHARE).contains(&self.reads) {
             let reads = self.reads;
             return Err(Usage(format!(
-                "--reads {reads}: expected a share from 0 to {MAX_READS}"
+                "--reads {reads}: expected a share from 0 to {MAX_READ_SHARE}"
             )));
         }
-        let rate = match (self.in_flight, self.rate) {
-            (Some(count), _) => return Ok(Pace::InFlight(count.get())),
-            (None, rate) => rate.unwrap_or(DEFAULT_RATE),
-        };
+
+        if let Some(count) = self.in_flight {
+            return Ok(Pace::InFlight(count.get()));
+        }
+
+        let rate = self.rate.unwrap_or(DEFAULT_RATE);
         if !rate.is_finite() || rate < 0.0 {
             return Err(Usage(format!("--rate {rate}: expected a number from 0")));
         }
@@ -299,10 +307,12 @@ impl LoadArgs {
 pub async fn measure(args: &LoadArgs, gateway_at: FindGateway) -> anyhow::Result<Report> {
     let pace = args.pace()?;
     if let Pace::Rate(_) = pace {
-        // Found before anything is sent; that of a closed loop depends on the machine.
-        transactions_of(args, pace, args.duration, f64::INFINITY)?;
+        // Reject an invalid transaction count before anything is sent. A closed loop's count
+        // depends on the signature limit, which has not been measured yet.
+        transaction_count(args, pace, args.duration, f64::INFINITY)?;
     }
+
     let mut system = System::prepare(args, gateway_at).await?;
-    let interrupt = &mut Interrupt::new();
+    let interrupt = &mut CtrlCHandler::new();
     system.run(args, pace, args.duration, interrupt).await
 }

@@ -1,6 +1,7 @@
-//! The signature limit: how many transactions a second the machine could check if it did nothing else. Every validator
-//! checks the signature of every transaction once, so that no chain whose validators share a machine is faster. A
-//! ratio to this limit can be compared between machines, a rate cannot.
+//! The signature limit: how many transactions per second the machine could check if it did nothing
+//! else. Every validator checks the signature of every transaction once, so no chain whose
+//! validators share this machine can be faster. Unlike a rate, a ratio to this limit can be
+//! compared between machines.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +13,7 @@ use axolotl_client::accounts::{Account, DEV_SECRETS, Fees};
 use serde::Serialize;
 
 /// Time of the measurement.
-const MEASURED: Duration = Duration::from_millis(500);
+const MEASUREMENT_DURATION: Duration = Duration::from_millis(500);
 
 /// The signature limit of this machine.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
@@ -21,12 +22,12 @@ pub struct SignatureLimit {
     pub recoveries_per_s: f64,
     /// Nodes that share these cores; 1 when none is known to run here.
     pub nodes: usize,
-    /// Transactions per second that so many nodes can check.
+    /// Transactions per second that each of these nodes can check.
     pub transactions_per_s: f64,
 }
 
 impl SignatureLimit {
-    /// Measures the limit of a machine with so many nodes; takes half a second of all cores.
+    /// Measures the limit of a machine that runs `nodes` nodes. Uses all cores for half a second.
     ///
     /// # Errors
     /// When the measuring thread ends early.
@@ -45,15 +46,17 @@ impl SignatureLimit {
 fn recoveries_per_s() -> f64 {
     let signed: Vec<TxEnvelope> = (0..DEV_SECRETS.len())
         .filter_map(|index| {
-            let (account, fees) = (Account::dev(index), Fees { max_fee: 1, tip: 1 });
+            let account = Account::dev(index);
+            let fees = Fees { max_fee: 1, tip: 1 };
             let signed = account.transfer(1, 0, account.address(), U256::ONE, fees);
             TxEnvelope::decode_2718_exact(&signed.raw).ok()
         })
         .collect();
+
     let started = Instant::now();
     let recover = || {
         let mut count = 0_usize;
-        while started.elapsed() < MEASURED {
+        while started.elapsed() < MEASUREMENT_DURATION {
             count += signed
                 .iter()
                 .filter(|tx| tx.recover_signer().is_ok())
@@ -61,6 +64,7 @@ fn recoveries_per_s() -> f64 {
         }
         count
     };
+
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let count: usize = std::thread::scope(|scope| {
         let threads: Vec<_> = (0..cores).map(|_| scope.spawn(recover)).collect();

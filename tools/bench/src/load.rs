@@ -1,5 +1,6 @@
-//! Sends the transactions of a plan: in an open loop, where each is due at its time however slow the answers are, or
-//! in a closed one, where each sender waits until its last one is final.
+//! Sends the transactions of a plan. In an open loop, each transaction is due at a fixed time,
+//! however slow the answers are. In a closed loop, each sender waits until its previous transaction
+//! is final.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,31 +14,32 @@ use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 use tokio::sync::{Notify, Semaphore, watch};
 
-use super::{book::Book, plan::Plan, reads::Reads, sockets::Sockets};
+use super::{book::TransactionBook, plan::Plan, reads::Reads, sockets::SocketPool};
 
 /// Pause of a sender of a closed loop after a refusal.
 const REFUSED_PAUSE: Duration = Duration::from_millis(20);
-/// Most by which the runtime's timer is late on an idle machine.
+/// The most that Tokio's timer fires late on an idle machine.
 const TIMER_SLACK: Duration = Duration::from_millis(3);
-/// Transactions in one request that closes gaps.
-const GAP_BATCH: usize = 50;
+/// Transactions per request when refused transactions are resent to close nonce gaps.
+const GAP_BATCH_SIZE: usize = 50;
 
-/// One node, for requests that were serialised beforehand: the bench should take little of the machine's time.
+/// A node that receives requests. The requests are serialised beforehand, so that the bench takes
+/// little CPU time from the nodes.
 #[derive(Clone, Debug)]
 pub(super) enum Target {
-    /// Each request by a POST.
+    /// Sends each request as an HTTP POST.
     Http {
         /// Keeps the connections.
         client: reqwest::Client,
         /// Address of the node.
         url: String,
     },
-    /// Each request as a message.
-    WebSocket(Arc<Sockets>),
+    /// Sends each request as a WebSocket message.
+    WebSocket(Arc<SocketPool>),
 }
 
 impl Target {
-    /// Returns a node; no request takes longer than `timeout`.
+    /// Creates an HTTP target whose requests time out after `timeout`.
     ///
     /// # Errors
     /// When the HTTP client cannot be set up.
@@ -47,9 +49,9 @@ impl Target {
         Ok(Self::Http { client, url })
     }
 
-    /// As [`Self::new`], over WebSocket.
+    /// Creates a WebSocket target whose requests time out after `timeout`.
     pub(super) fn websocket(node: &Endpoint, timeout: Duration) -> Self {
-        Self::WebSocket(Arc::new(Sockets::new(node.clone(), timeout)))
+        Self::WebSocket(Arc::new(SocketPool::new(node.clone(), timeout)))
     }
 
     /// Sends a request and returns the answer: an object, or a list for a batch.
@@ -64,8 +66,8 @@ impl Target {
                 return sockets.post(&body).await;
             }
         };
-        let request = client.post(url);
-        let request = request.header("content-type", "application/json");
+
+        let request = client.post(url).header("content-type", "application/json");
         let answer = async {
             request
                 .body(body)
@@ -95,52 +97,54 @@ pub(super) fn error_of(answer: &Value) -> Option<RpcError> {
     (!has_result).then(|| unexpected("the node", &answer.to_string()))
 }
 
-/// Returns whether a node refused a transaction because it has it already: from a request whose answer was lost.
-fn is_known(error: &RpcError) -> bool {
+/// Returns whether a node refused a transaction as a duplicate, which happens when the answer to an
+/// earlier request was lost.
+fn is_already_known(error: &RpcError) -> bool {
     matches!(error, RpcError::Refused { reason: Some(reason), .. } if reason == "already_known")
 }
 
-/// Ends a load early.
-pub(super) type Stop = watch::Receiver<bool>;
+/// Becomes `true` when the load must end early.
+pub(super) type StopSignal = watch::Receiver<bool>;
 
 /// Waits until the load is to end early.
-pub(super) async fn stopped(stop: &mut Stop) {
-    // Without a sender nobody can end it.
+pub(super) async fn stopped(stop: &mut StopSignal) {
+    // Once the channel's sender is dropped, no stop can be requested, so wait forever.
     if stop.wait_for(|stop| *stop).await.is_err() {
         std::future::pending::<()>().await;
     }
 }
 
-/// Waits until a request is due. The runtime's timer is late by a millisecond on average, which would count as latency
-/// of the chain: the end of a long pause is left to the system's timer.
+/// Waits until a request is due. Tokio's timer is late by a millisecond on average, which would
+/// count as latency of the chain, so the end of a long wait uses the operating system's timer.
 async fn wait_until(due: Instant) {
-    let left = move || due.saturating_duration_since(Instant::now());
-    if left() < 2 * TIMER_SLACK {
+    let time_left = move || due.saturating_duration_since(Instant::now());
+    if time_left() < 2 * TIMER_SLACK {
         return tokio::time::sleep_until(due.into()).await;
     }
+
     tokio::time::sleep_until((due - TIMER_SLACK).into()).await;
     #[expect(clippy::disallowed_methods, reason = "on a thread for blocking work")]
-    let rest = tokio::task::spawn_blocking(move || std::thread::sleep(left()));
-    // It fails only when the runtime ends.
+    let rest = tokio::task::spawn_blocking(move || std::thread::sleep(time_left()));
+    // The blocking task fails only when the runtime shuts down.
     drop(rest.await);
 }
 
 /// When the requests of an open loop are due.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Schedule {
-    /// When the first ones are due.
-    pub(super) started: Instant,
+    /// When the first requests are due.
+    pub(super) started_at: Instant,
     /// Requests a second.
-    pub(super) rate: f64,
+    pub(super) requests_per_s: f64,
     /// Requests that are due at the same time.
-    pub(super) batch: usize,
+    pub(super) batch_size: usize,
 }
 
 impl Schedule {
     /// Returns when request `index` is due.
     pub(super) fn due(&self, index: usize) -> Instant {
-        let first = index - index % self.batch;
-        self.started + Duration::from_secs_f64(first as f64 / self.rate)
+        let first = index - index % self.batch_size;
+        self.started_at + Duration::from_secs_f64(first as f64 / self.requests_per_s)
     }
 }
 
@@ -148,49 +152,56 @@ impl Schedule {
 pub(super) struct Load {
     targets: Vec<Target>,
     pub(super) plan: Plan,
-    book: Mutex<Book>,
-    /// Transactions in one request. So many senders in a row send together, and through the same node, so that the
-    /// transactions of each arrive in the order of their nonces.
-    batch: usize,
-    /// Notified when a transaction of one of the senders that send together is final.
-    included: Vec<Notify>,
-    /// Notified after each block with transactions of the plan, and after each answer that leaves nothing open.
-    pub(super) changed: Notify,
-    /// Bounds the requests at each node. The wait for a permit shows in the latencies of what is due meanwhile.
-    gates: Vec<Arc<Semaphore>>,
+    book: Mutex<TransactionBook>,
+    /// Transactions per request. This many consecutive senders form a *group*, which sends together
+    /// and always to the same node, so that each sender's transactions arrive in nonce order.
+    batch_size: usize,
+    /// One for each group. Notified when a transaction of that group becomes final.
+    group_finalised: Vec<Notify>,
+    /// Notified after each block with transactions of the plan, and after each answer that leaves
+    /// no transaction open.
+    pub(super) book_changed: Notify,
+    /// One for each node, to limit concurrent requests. Time spent waiting for a permit counts
+    /// towards the latency of the transactions that are due meanwhile.
+    request_permits: Vec<Arc<Semaphore>>,
 }
 
 impl Load {
     /// Returns the load of a plan, not started.
-    pub(super) fn new(targets: Vec<Target>, plan: Plan, batch: usize, connections: usize) -> Self {
+    pub(super) fn new(
+        targets: Vec<Target>,
+        plan: Plan,
+        batch_size: usize,
+        connections: usize,
+    ) -> Self {
         let senders = plan.senders.len();
         let permits = connections.min(Semaphore::MAX_PERMITS);
-        let gate = |_: &Target| Arc::new(Semaphore::new(permits));
+        let semaphore = |_: &Target| Arc::new(Semaphore::new(permits));
         Self {
-            book: Mutex::new(Book::new(plan.transactions.len(), senders)),
-            included: (0..senders.div_ceil(batch))
+            book: Mutex::new(TransactionBook::new(plan.transactions.len(), senders)),
+            group_finalised: (0..senders.div_ceil(batch_size))
                 .map(|_| Notify::new())
                 .collect(),
-            gates: targets.iter().map(gate).collect(),
-            changed: Notify::new(),
+            request_permits: targets.iter().map(semaphore).collect(),
+            book_changed: Notify::new(),
             targets,
             plan,
-            batch,
+            batch_size,
         }
     }
 
-    pub(super) fn book(&self) -> MutexGuard<'_, Book> {
+    pub(super) fn book(&self) -> MutexGuard<'_, TransactionBook> {
         self.book.lock()
     }
 
-    /// Returns the node that a request goes to, of those that are counted round.
+    /// Returns the node for `number`, chosen round-robin.
     pub(super) fn target(&self, number: usize) -> &Target {
         &self.targets[number % self.targets.len()]
     }
 
-    /// Returns which senders send a transaction: those of a group send together, and to the same node.
+    /// Returns the group of a transaction's sender. A group sends together, and to the same node.
     fn group_of(&self, index: usize) -> usize {
-        index % self.plan.senders.len() / self.batch
+        index % self.plan.senders.len() / self.batch_size
     }
 
     /// Returns transactions by the number of the node that they were sent to.
@@ -214,9 +225,9 @@ impl Load {
             indices.iter().for_each(|index| book.include(*index, now));
         }
         for index in indices {
-            self.included[self.group_of(*index)].notify_one();
+            self.group_finalised[self.group_of(*index)].notify_one();
         }
-        self.changed.notify_one();
+        self.book_changed.notify_one();
     }
 
     /// Returns the request that sends these transactions.
@@ -235,7 +246,7 @@ impl Load {
     /// Sends transactions to one node and records the answers.
     pub(super) async fn send(&self, target: &Target, indices: &[usize]) {
         let answer = match target.post(self.body(indices)).await {
-            // A node may close an idle connection at the moment at which it is used again.
+            // Retry once, because a node may close an idle connection just as it is reused.
             Err(RpcError::Unreachable {
                 is_silent: false, ..
             }) => target.post(self.body(indices)).await,
@@ -244,53 +255,58 @@ impl Load {
         self.record(indices, answer);
     }
 
+    /// Records a node's answer to the request that carried the transactions `indices`.
     fn record(&self, indices: &[usize], answer: Result<Value, RpcError>) {
         let now = Instant::now();
         let mut book = self.book();
-        let mut note = |index: usize, error: Option<RpcError>| {
-            let error = error.filter(|error| !is_known(error));
+        let mut record_answer = |index: usize, error: Option<RpcError>| {
+            let error = error.filter(|error| !is_already_known(error));
             book.answer(index, error.as_ref(), now);
         };
+
         match answer {
-            // A batch: each answer names its transaction.
+            // In a batch, the ID of each answer is the index of its transaction.
             Ok(Value::Array(answers)) => {
-                let mut waiting: BTreeSet<usize> = indices.iter().copied().collect();
+                let mut unanswered: BTreeSet<usize> = indices.iter().copied().collect();
                 for answer in answers {
                     let id = answer["id"]
                         .as_u64()
                         .and_then(|id| usize::try_from(id).ok());
-                    if let Some(index) = id.filter(|index| waiting.remove(index)) {
-                        note(index, error_of(&answer));
+                    if let Some(index) = id.filter(|index| unanswered.remove(index)) {
+                        record_answer(index, error_of(&answer));
                     }
                 }
-                for index in waiting {
+                for index in unanswered {
                     let missing = unexpected("eth_sendRawTransaction", "nothing, in a batch");
-                    note(index, Some(missing));
+                    record_answer(index, Some(missing));
                 }
             }
             Ok(answer) => {
                 let error = error_of(&answer);
-                indices.iter().for_each(|index| note(*index, error.clone()));
+                indices
+                    .iter()
+                    .for_each(|index| record_answer(*index, error.clone()));
             }
             Err(error) => indices
                 .iter()
-                .for_each(|index| note(*index, Some(error.clone()))),
+                .for_each(|index| record_answer(*index, Some(error.clone()))),
         }
+
         if book.is_settled() {
-            self.changed.notify_one();
+            self.book_changed.notify_one();
         }
     }
 
-    /// Sends `count` transactions, each when it is due, until the load is to end. Returns the longest delay of the
-    /// loop itself; requests may still be under way then.
+    /// Sends `count` transactions, each when it is due, unless it is stopped first. Returns the
+    /// most that the loop itself fell behind the schedule. Requests may still be in flight.
     pub(super) async fn open_loop(
         self: Arc<Self>,
         schedule: Schedule,
         count: usize,
-        mut stop: Stop,
+        mut stop: StopSignal,
     ) -> Duration {
         let senders = self.plan.senders.len();
-        let mut lateness = Duration::ZERO;
+        let mut max_lateness = Duration::ZERO;
         let mut next = 0;
         while next < count {
             let due = schedule.due(next);
@@ -298,24 +314,30 @@ impl Load {
                 () = wait_until(due) => {}
                 () = stopped(&mut stop) => break,
             }
-            lateness = lateness.max(due.elapsed());
-            // All that are due by now, by the senders that send together.
-            let mut ready: Vec<(usize, Vec<usize>)> = Vec::new();
+            max_lateness = max_lateness.max(due.elapsed());
+
+            // Collect all transactions that are due by now, by sender group.
+            let mut due_by_group: Vec<(usize, Vec<usize>)> = Vec::new();
             {
-                let (mut book, now) = (self.book(), Instant::now());
+                let mut book = self.book();
+                let now = Instant::now();
                 while next < count && schedule.due(next) <= now {
-                    let group = next % senders / self.batch;
+                    let group = next % senders / self.batch_size;
                     let taken = book.take(next % senders, schedule.due(next));
-                    match ready.last_mut() {
+                    match due_by_group.last_mut() {
                         Some((last, indices)) if *last == group => indices.extend(taken),
-                        _ => ready.push((group, taken.into_iter().collect())),
+                        _ => due_by_group.push((group, taken.into_iter().collect())),
                     }
                     next += 1;
                 }
             }
-            for (group, indices) in ready.into_iter().filter(|(_, all)| !all.is_empty()) {
-                let gate = Arc::clone(&self.gates[group % self.targets.len()]);
-                let permit = gate.acquire_owned().await;
+
+            for (group, indices) in due_by_group
+                .into_iter()
+                .filter(|(_, indices)| !indices.is_empty())
+            {
+                let semaphore = Arc::clone(&self.request_permits[group % self.targets.len()]);
+                let permit = semaphore.acquire_owned().await;
                 let permit = permit.expect("the semaphore is never closed");
                 let load = Arc::clone(&self);
                 tokio::spawn(async move {
@@ -324,27 +346,29 @@ impl Load {
                 });
             }
         }
-        lateness
+        max_lateness
     }
 
     /// Waits until none of these transactions is open: each is final or refused.
     async fn settled(&self, indices: &[usize]) {
         while indices.iter().any(|index| self.book().is_open(*index)) {
-            self.included[self.group_of(indices[0])].notified().await;
+            self.group_finalised[self.group_of(indices[0])]
+                .notified()
+                .await;
         }
     }
 
-    /// Sends the transactions of the senders of one group until `end`: the next ones when the last ones are final.
-    /// Between them the group reads, so many times for each transaction.
+    /// Sends the transactions of one sender group until `end`, each batch once the previous batch
+    /// is final. Between batches, the group makes `reads_per_transaction` reads per transaction.
     pub(super) async fn closed_loop(
         self: Arc<Self>,
         group: usize,
         end: Instant,
-        (reads, reads_each): (Arc<Reads>, f64),
-        mut stop: Stop,
+        (reads, reads_per_transaction): (Arc<Reads>, f64),
+        mut stop: StopSignal,
     ) {
-        let first = group * self.batch;
-        let senders = first..(first + self.batch).min(self.plan.senders.len());
+        let first = group * self.batch_size;
+        let senders = first..(first + self.batch_size).min(self.plan.senders.len());
         let mut due_reads = 0.0;
         while Instant::now() < end && !*stop.borrow() {
             let now = Instant::now();
@@ -353,11 +377,16 @@ impl Load {
             if indices.is_empty() {
                 return;
             }
-            let permit = self.gates[group % self.targets.len()].acquire().await;
+
+            let permit = self.request_permits[group % self.targets.len()]
+                .acquire()
+                .await;
             let permit = permit.expect("the semaphore is never closed");
-            // Never given up half-way: its answer belongs into the book.
+            // Keep the request out of the `select!` below: if it were cancelled, its answer would
+            // never be recorded.
             self.send(self.target(group), &indices).await;
             drop(permit);
+
             tokio::select! {
                 () = self.settled(&indices) => {}
                 () = tokio::time::sleep_until(end.into()) => return,
@@ -366,7 +395,8 @@ impl Load {
             if indices.iter().any(|index| self.book().is_refused(*index)) {
                 tokio::time::sleep(REFUSED_PAUSE).await;
             }
-            due_reads += reads_each * indices.len() as f64;
+
+            due_reads += reads_per_transaction * indices.len() as f64;
             while due_reads >= 1.0 {
                 reads.ask(&self, Instant::now()).await;
                 due_reads -= 1.0;
@@ -374,8 +404,9 @@ impl Load {
         }
     }
 
-    /// Sends a transaction that its node no longer knows once more, only to learn why; returns the refusal.
-    pub(super) async fn ask_again(&self, index: usize) -> Option<RpcError> {
+    /// Resends a transaction that its node has dropped, only to learn why. Returns the refusal, or
+    /// `None` if the node accepts the transaction again.
+    pub(super) async fn resend_dropped(&self, index: usize) -> Option<RpcError> {
         let target = self.target(self.group_of(index));
         match target.post(self.body(&[index])).await {
             Ok(answer) => error_of(&answer),
@@ -383,11 +414,11 @@ impl Load {
         }
     }
 
-    /// Sends refused transactions again that keep accepted ones from being included.
+    /// Resends the refused transactions whose nonces block accepted transactions.
     pub(super) async fn close_gaps(&self) {
         let gaps = self.book().take_gaps();
         for (node, indices) in self.by_node(gaps) {
-            for indices in indices.chunks(GAP_BATCH) {
+            for indices in indices.chunks(GAP_BATCH_SIZE) {
                 self.send(self.target(node), indices).await;
             }
         }

@@ -9,44 +9,45 @@ use serde_json::json;
 
 use super::{
     treasury::{Action, Treasury},
-    workload::Scene,
+    workload::DeployedWorkload,
 };
 
 /// Threads that sign.
 const MAX_SIGNING_THREADS: usize = 8;
 
-/// One signed transaction. Transaction `i` is from sender `i % senders`, in the order of nonces.
-pub(super) struct Planned {
+/// One signed transaction. Transaction `i` is from sender `i % senders`, in nonce order.
+pub(super) struct PlannedTx {
     pub(super) hash: B256,
-    /// The request that sends it, without brackets around it; its id is the transaction's index.
+    /// The serialised JSON-RPC request, without the brackets of a batch. Its ID is the
+    /// transaction's index.
     pub(super) request: Bytes,
 }
 
 /// All transactions of a run.
 pub(super) struct Plan {
-    pub(super) transactions: Vec<Planned>,
-    pub(super) by_hash: HashMap<B256, usize>,
+    pub(super) transactions: Vec<PlannedTx>,
+    pub(super) index_by_hash: HashMap<B256, usize>,
     pub(super) senders: Vec<Address>,
 }
 
-struct Signing {
+struct PlanSigner {
     accounts: Vec<Account>,
     senders: Vec<Address>,
-    scene: Scene,
+    deployed_workload: DeployedWorkload,
     chain_id: u64,
     fees: Fees,
 }
 
-impl Signing {
-    fn sign(&self, index: usize) -> Planned {
+impl PlanSigner {
+    fn sign(&self, index: usize) -> PlannedTx {
         let account = &self.accounts[index % self.accounts.len()];
         let nonce = (index / self.accounts.len()) as u64;
-        let action = self.scene.action(&self.senders, index);
+        let action = self.deployed_workload.action(&self.senders, index);
         let Signed { hash, raw } = action.sign(account, self.chain_id, nonce, self.fees);
         let request = json!({
             "jsonrpc": "2.0", "id": index, "method": "eth_sendRawTransaction", "params": [raw],
         });
-        Planned {
+        PlannedTx {
             hash,
             request: request.to_string().into_bytes().into(),
         }
@@ -60,54 +61,62 @@ impl Plan {
     /// As [`Treasury::send`].
     pub(super) async fn prepare(
         treasury: &mut Treasury,
-        scene: &Scene,
+        deployed_workload: &DeployedWorkload,
         senders: usize,
         count: usize,
         progress: &dyn Fn(String),
     ) -> anyhow::Result<Self> {
         let accounts: Vec<Account> = (0..senders).map(|_| Account::random()).collect();
         let senders: Vec<Address> = accounts.iter().map(Account::address).collect();
+
         if count > 0 {
             progress(format!("funding {} senders", senders.len()));
-            let each = scene.action(&senders, 0).max_cost(treasury.fees);
-            let need = each * U256::from(count.div_ceil(senders.len()));
-            let fund = |sender: &Address| Action::transfer(*sender, need);
+            let cost_per_transaction = deployed_workload
+                .action(&senders, 0)
+                .max_cost(treasury.fees);
+            let funds_per_sender = cost_per_transaction * U256::from(count.div_ceil(senders.len()));
+            let fund = |sender: &Address| Action::transfer(*sender, funds_per_sender);
             treasury.send(senders.iter().map(fund).collect()).await?;
-            treasury.send(scene.equipment(&senders)).await?;
+            treasury
+                .send(deployed_workload.sender_setup_actions(&senders))
+                .await?;
         }
+
         progress(format!("signing {count} transactions"));
-        let signing = Signing {
+        let signer = PlanSigner {
             accounts,
             senders,
-            scene: scene.clone(),
+            deployed_workload: deployed_workload.clone(),
             chain_id: treasury.chain_id,
             fees: treasury.fees,
         };
-        let signing = Arc::new(signing);
-        let transactions = sign_all(&signing, count).await?;
+        let signer = Arc::new(signer);
+        let transactions = sign_all(&signer, count).await?;
         let hashes = transactions.iter().map(|planned| planned.hash);
         Ok(Self {
-            by_hash: hashes.zip(0..).collect(),
+            index_by_hash: hashes.zip(0..).collect(),
             transactions,
-            senders: signing.senders.clone(),
+            senders: signer.senders.clone(),
         })
     }
 }
 
-async fn sign_all(signing: &Arc<Signing>, count: usize) -> anyhow::Result<Vec<Planned>> {
+async fn sign_all(signer: &Arc<PlanSigner>, count: usize) -> anyhow::Result<Vec<PlannedTx>> {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
-    let share = count.div_ceil(threads.min(MAX_SIGNING_THREADS)).max(1);
+    let transactions_per_thread = count.div_ceil(threads.min(MAX_SIGNING_THREADS)).max(1);
     let parts: Vec<_> = (0..count)
-        .step_by(share)
+        .step_by(transactions_per_thread)
         .map(|from| {
-            let signing = Arc::clone(signing);
-            let until = (from + share).min(count);
+            let signer = Arc::clone(signer);
+            let until = (from + transactions_per_thread).min(count);
             tokio::task::spawn_blocking(move || {
-                let range = from..until;
-                range.map(|index| signing.sign(index)).collect::<Vec<_>>()
+                (from..until)
+                    .map(|index| signer.sign(index))
+                    .collect::<Vec<_>>()
             })
         })
         .collect();
+
     let mut signed = Vec::with_capacity(count);
     for part in parts {
         signed.extend(part.await.context("a signing thread exited")?);

@@ -1,20 +1,20 @@
-//! Line charts as SVG, without a library: a title, two axes, and lines with their names. The colours follow the
-//! reader's preference for a light or a dark page, and the chart brings its own background, so that both are readable
-//! wherever it is shown.
+//! Line charts as SVG, without a library: a title, two axes, and named lines. The colours follow
+//! the reader's preference for a light or dark page. Each chart has its own background, so it is
+//! readable wherever it is shown.
 
 use std::fmt::Write as _;
 
 const WIDTH: f64 = 900.0;
 const HEIGHT: f64 = 420.0;
-const LEFT: f64 = 70.0;
-const RIGHT: f64 = 190.0;
-const TOP: f64 = 50.0;
-const BOTTOM: f64 = 55.0;
+const MARGIN_LEFT: f64 = 70.0;
+const MARGIN_RIGHT: f64 = 190.0;
+const MARGIN_TOP: f64 = 50.0;
+const MARGIN_BOTTOM: f64 = 55.0;
 /// Distance of two names in the legend.
 const LEGEND_STEP: f64 = 18.0;
 
-/// Colours of the lines on light and on dark paper. Beyond these they repeat.
-const LINES: [(&str, &str); 6] = [
+/// Line colours for a light and for a dark background. A chart with more lines reuses them.
+const LINE_COLOURS: [(&str, &str); 6] = [
     ("#1f77b4", "#6cb6ff"),
     ("#d95f02", "#f0883e"),
     ("#1b9e77", "#57ab5a"),
@@ -23,7 +23,7 @@ const LINES: [(&str, &str); 6] = [
     ("#666666", "#adbac7"),
 ];
 
-/// A value on the axis at the bottom, with its label.
+/// A value on the x-axis, with its label.
 pub(super) type Tick = (f64, String);
 
 /// One line of a chart.
@@ -35,57 +35,60 @@ pub(super) struct Line {
     pub(super) points: Vec<(f64, f64)>,
 }
 
-/// A chart. The axis at the bottom is linear; the one on the left is logarithmic, since latencies under load span
+/// A chart. The x-axis is linear. The y-axis is logarithmic, because latencies under load span
 /// several powers of ten.
 #[derive(Clone, Debug)]
 pub(super) struct Chart {
     pub(super) title: String,
-    /// What the axis at the bottom shows.
-    pub(super) across: String,
-    /// Labelled values at the bottom, ascending; the axis reaches from the first to the last of ticks and points.
+    pub(super) x_label: String,
+    /// Labelled values on the x-axis, ascending. The axis spans all ticks and all points.
     pub(super) ticks: Vec<Tick>,
-    /// What the axis on the left shows.
-    pub(super) up: String,
+    pub(super) y_label: String,
     pub(super) lines: Vec<Line>,
 }
 
 /// The range of values that an axis shows.
 #[derive(Clone, Copy, Debug, PartialEq)]
-struct Range {
+struct AxisRange {
     from: f64,
     to: f64,
 }
 
-impl Range {
-    /// Returns the range of some values; never an empty one, so that every place is defined, also on a logarithmic
-    /// axis.
+impl AxisRange {
+    /// Returns the range of `values`. The range is never empty, so that every position is defined,
+    /// even on a logarithmic axis.
     fn of(values: impl Iterator<Item = f64>) -> Self {
         let (from, to) = values
             .filter(|value| value.is_finite())
             .fold((f64::MAX, f64::MIN), |(from, to), value| {
                 (from.min(value), to.max(value))
             });
-        match to - from {
-            width if width > 0.0 => Self { from, to },
-            _ if from == f64::MAX => Self {
+
+        if to - from > 0.0 {
+            Self { from, to }
+        } else if from == f64::MAX {
+            // There are no finite values.
+            Self {
                 from: 1.0,
                 to: 10.0,
-            },
-            _ => Self {
+            }
+        } else {
+            // All values are equal.
+            Self {
                 from,
                 to: from + 1.0,
-            },
+            }
         }
     }
 
     /// Returns where a value lies: 0 at the beginning, 1 at the end.
-    fn place(self, value: f64) -> f64 {
+    fn fraction_of(self, value: f64) -> f64 {
         (value - self.from) / (self.to - self.from)
     }
 }
 
-/// Returns 1, 2 and 5 times each power of ten from the last one below `from` to the first one above `to`.
-fn decades(from: f64, to: f64) -> Vec<f64> {
+/// Returns the shortest part of the series …, 1, 2, 5, 10, 20, 50, … that encloses `from` and `to`.
+fn log_axis_ticks(from: f64, to: f64) -> Vec<f64> {
     let first = from.log10().floor() as i32;
     let last = to.log10().ceil() as i32;
     let all: Vec<f64> = (first..=last)
@@ -96,7 +99,7 @@ fn decades(from: f64, to: f64) -> Vec<f64> {
     all[start..=end.unwrap_or(all.len() - 1)].to_vec()
 }
 
-/// Text with the characters replaced that mean something in XML.
+/// Escapes XML's special characters.
 fn escaped(text: &str) -> String {
     text.replace('&', "&amp;")
         .replace('<', "&lt;")
@@ -106,14 +109,14 @@ fn escaped(text: &str) -> String {
 fn style() -> String {
     let mut light = ".paper{fill:#ffffff}.ink{fill:#1f2328}.grid{stroke:#d8dee4}".to_owned();
     let mut dark = ".paper{fill:#0d1117}.ink{fill:#e6edf3}.grid{stroke:#30363d}".to_owned();
-    for (place, (on_light, on_dark)) in LINES.iter().enumerate() {
-        let _ = write!(light, ".line{place}{{stroke:{on_light}}}");
-        let _ = write!(dark, ".line{place}{{stroke:{on_dark}}}");
+    for (index, (on_light, on_dark)) in LINE_COLOURS.iter().enumerate() {
+        let _ = write!(light, ".line{index}{{stroke:{on_light}}}");
+        let _ = write!(dark, ".line{index}{{stroke:{on_dark}}}");
     }
     format!("<style>{light}@media (prefers-color-scheme:dark){{{dark}}}</style>\n")
 }
 
-/// Returns charts below each other as one SVG document.
+/// Returns one SVG document with the charts stacked vertically.
 pub(super) fn document(charts: &[Chart]) -> String {
     if let [only] = charts {
         return only.svg();
@@ -122,8 +125,8 @@ pub(super) fn document(charts: &[Chart]) -> String {
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {}\">\n",
         HEIGHT * charts.len() as f64
     );
-    for (place, chart) in charts.iter().enumerate() {
-        let top = HEIGHT * place as f64;
+    for (index, chart) in charts.iter().enumerate() {
+        let top = HEIGHT * index as f64;
         let placed = format!("<svg y=\"{top}\" width=\"{WIDTH}\" height=\"{HEIGHT}\" ");
         svg += &chart.svg().replacen("<svg ", &placed, 1);
     }
@@ -134,16 +137,24 @@ impl Chart {
     /// Returns the chart as an SVG document.
     pub(super) fn svg(&self) -> String {
         let points = || self.lines.iter().flat_map(|line| &line.points);
-        let across = points().map(|(x, _)| *x);
-        let across = Range::of(across.chain(self.ticks.iter().map(|(x, _)| *x)));
-        // Zero has no logarithm: a latency below a microsecond is one.
-        let height = |value: f64| value.max(1e-3);
-        let up = Range::of(points().map(|(_, y)| height(*y)));
-        let rungs = decades(up.from, up.to);
-        let up = Range::of(rungs.iter().map(|value| value.log10()));
-        let x = |value: f64| LEFT + across.place(value) * (WIDTH - LEFT - RIGHT);
+        let x_values = points().map(|(x, _)| *x);
+        let x_range = AxisRange::of(x_values.chain(self.ticks.iter().map(|(x, _)| *x)));
+
+        // Zero has no logarithm, so draw any latency below a microsecond as one microsecond.
+        let clamp_y = |value: f64| value.max(1e-3);
+        let y_range = AxisRange::of(points().map(|(_, y)| clamp_y(*y)));
+        let y_ticks = log_axis_ticks(y_range.from, y_range.to);
+        let log_y_range = AxisRange::of(y_ticks.iter().map(|value| value.log10()));
+
+        // Convert values to SVG coordinates.
+        let x = |value: f64| {
+            MARGIN_LEFT + x_range.fraction_of(value) * (WIDTH - MARGIN_LEFT - MARGIN_RIGHT)
+        };
         let y = |value: f64| {
-            HEIGHT - BOTTOM - up.place(height(value).log10()) * (HEIGHT - TOP - BOTTOM)
+            HEIGHT
+                - MARGIN_BOTTOM
+                - log_y_range.fraction_of(clamp_y(value).log10())
+                    * (HEIGHT - MARGIN_TOP - MARGIN_BOTTOM)
         };
 
         let mut svg = format!(
@@ -152,6 +163,8 @@ impl Chart {
              <rect class=\"paper\" width=\"{WIDTH}\" height=\"{HEIGHT}\"/>\n",
             style()
         );
+
+        // Draw the title, the labels of the axes, and the names in the legend.
         let mut text = |x: f64, y: f64, anchor: &str, size: u8, text: &str| {
             let _ = writeln!(
                 svg,
@@ -159,42 +172,62 @@ impl Chart {
                 escaped(text)
             );
         };
-        text(LEFT, 22.0, "start", 15, &self.title);
-        text(LEFT, TOP - 10.0, "end", 12, &self.up);
-        let middle = (LEFT + WIDTH - RIGHT) / 2.0;
-        text(middle, HEIGHT - 12.0, "middle", 12, &self.across);
-        for rung in &rungs {
-            text(LEFT - 8.0, y(*rung) + 4.0, "end", 12, &rung.to_string());
-        }
-        for (value, label) in &self.ticks {
-            text(x(*value), HEIGHT - BOTTOM + 18.0, "middle", 12, label);
-        }
-        let beside = WIDTH - RIGHT + 15.0;
-        let legend = |place: usize| TOP + 10.0 + LEGEND_STEP * place as f64;
-        for (place, line) in self.lines.iter().enumerate() {
-            text(beside + 28.0, legend(place) + 4.0, "start", 12, &line.name);
-        }
-        for rung in &rungs {
-            let _ = writeln!(
-                svg,
-                "<path class=\"grid\" d=\"M{LEFT} {y:.1}H{}\"/>",
-                WIDTH - RIGHT,
-                y = y(*rung)
+        text(MARGIN_LEFT, 22.0, "start", 15, &self.title);
+        text(MARGIN_LEFT, MARGIN_TOP - 10.0, "end", 12, &self.y_label);
+        let middle = (MARGIN_LEFT + WIDTH - MARGIN_RIGHT) / 2.0;
+        text(middle, HEIGHT - 12.0, "middle", 12, &self.x_label);
+        for y_tick in &y_ticks {
+            text(
+                MARGIN_LEFT - 8.0,
+                y(*y_tick) + 4.0,
+                "end",
+                12,
+                &y_tick.to_string(),
             );
         }
-        for (place, line) in self.lines.iter().enumerate() {
+        for (value, label) in &self.ticks {
+            text(
+                x(*value),
+                HEIGHT - MARGIN_BOTTOM + 18.0,
+                "middle",
+                12,
+                label,
+            );
+        }
+        let legend_x = WIDTH - MARGIN_RIGHT + 15.0;
+        let legend_y = |index: usize| MARGIN_TOP + 10.0 + LEGEND_STEP * index as f64;
+        for (index, line) in self.lines.iter().enumerate() {
+            text(
+                legend_x + 28.0,
+                legend_y(index) + 4.0,
+                "start",
+                12,
+                &line.name,
+            );
+        }
+
+        // Draw the grid, then each line with its sample in the legend.
+        for y_tick in &y_ticks {
+            let _ = writeln!(
+                svg,
+                "<path class=\"grid\" d=\"M{MARGIN_LEFT} {y:.1}H{}\"/>",
+                WIDTH - MARGIN_RIGHT,
+                y = y(*y_tick)
+            );
+        }
+        for (index, line) in self.lines.iter().enumerate() {
             let points: Vec<String> = line
                 .points
                 .iter()
                 .map(|point| format!("{:.1},{:.1}", x(point.0), y(point.1)))
                 .collect();
-            let colour = place % LINES.len();
+            let colour = index % LINE_COLOURS.len();
             let _ = writeln!(
                 svg,
                 "<polyline class=\"line{colour}\" fill=\"none\" stroke-width=\"2\" points=\"{}\"/>\n\
-                 <path class=\"line{colour}\" stroke-width=\"2\" d=\"M{beside} {y:.1}h20\"/>",
+                 <path class=\"line{colour}\" stroke-width=\"2\" d=\"M{legend_x} {y:.1}h20\"/>",
                 points.join(" "),
-                y = legend(place)
+                y = legend_y(index)
             );
         }
         svg + "</svg>\n"
@@ -208,9 +241,9 @@ mod tests {
     fn chart(points: Vec<(f64, f64)>) -> Chart {
         Chart {
             title: "a < b & c".to_owned(),
-            across: "percentile".to_owned(),
+            x_label: "percentile".to_owned(),
             ticks: vec![(0.0, "0".to_owned()), (2.0, "99".to_owned())],
-            up: "ms".to_owned(),
+            y_label: "ms".to_owned(),
             lines: vec![Line {
                 name: "final".to_owned(),
                 points,
@@ -235,8 +268,8 @@ mod tests {
     fn points_lie_where_the_axes_say() {
         let svg = chart(vec![(0.0, 10.0), (1.0, 100.0), (2.0, 1_000.0)]).svg();
         // One power of ten is half of the height, one step of the axis half of the width.
-        let (bottom, top) = (HEIGHT - BOTTOM, TOP);
-        let (left, right) = (LEFT, WIDTH - RIGHT);
+        let (bottom, top) = (HEIGHT - MARGIN_BOTTOM, MARGIN_TOP);
+        let (left, right) = (MARGIN_LEFT, WIDTH - MARGIN_RIGHT);
         let middle = ((left + right) / 2.0, (top + bottom) / 2.0);
         assert_eq!(drawn(&svg), [(left, bottom), middle, (right, top)]);
     }
@@ -265,9 +298,9 @@ mod tests {
     }
 
     #[test]
-    fn rungs_enclose_the_values() {
-        assert_eq!(decades(1.0, 10.0), [1.0, 2.0, 5.0, 10.0]);
-        assert_eq!(decades(3.0, 40.0), [2.0, 5.0, 10.0, 20.0, 50.0]);
-        assert_eq!(decades(5.0, 5.0), [5.0]);
+    fn log_axis_ticks_enclose_the_values() {
+        assert_eq!(log_axis_ticks(1.0, 10.0), [1.0, 2.0, 5.0, 10.0]);
+        assert_eq!(log_axis_ticks(3.0, 40.0), [2.0, 5.0, 10.0, 20.0, 50.0]);
+        assert_eq!(log_axis_ticks(5.0, 5.0), [5.0]);
     }
 }

@@ -47,8 +47,9 @@ const PROGRAM: &str = "axolotl";
 
 /// Returns the nodes that are processes on this machine.
 pub(super) fn of_nodes(status: Option<&StatusResponse>) -> Vec<(String, u32)> {
-    let nodes = status.into_iter().flat_map(|status| status.nodes.values());
-    nodes
+    status
+        .into_iter()
+        .flat_map(|status| status.nodes.values())
         .filter_map(|node| match node.runtime {
             Some(RuntimeInfo::Process { pid }) => Some((node.id.to_string(), pid)),
             Some(RuntimeInfo::Docker { .. } | RuntimeInfo::Kubernetes { .. }) | None => None,
@@ -58,12 +59,11 @@ pub(super) fn of_nodes(status: Option<&StatusResponse>) -> Vec<(String, u32)> {
 
 /// Returns the registry that started one of these nodes, if it still runs.
 pub(super) fn registry_of(nodes: &[(String, u32)]) -> Option<(String, u32)> {
-    let parents = nodes
+    nodes
         .iter()
-        .filter_map(|(_, pid)| u32::try_from(proc_fs::running(*pid)?.ppid).ok());
-    let mut registries = parents
-        .filter(|pid| proc_fs::running(*pid).is_some_and(|stat| stat.comm.starts_with(PROGRAM)));
-    registries.next().map(|pid| (REGISTRY.to_owned(), pid))
+        .filter_map(|(_, pid)| u32::try_from(proc_fs::running(*pid)?.ppid).ok())
+        .find(|parent| proc_fs::running(*parent).is_some_and(|stat| stat.comm.starts_with(PROGRAM)))
+        .map(|pid| (REGISTRY.to_owned(), pid))
 }
 
 /// Returns the process id of the gateway at an address, if it runs on this machine.
@@ -71,15 +71,15 @@ pub type FindGateway = fn(SocketAddr) -> Option<u32>;
 
 /// Returns the gateway on this machine that serves one of these URLs.
 pub(super) fn gateway_among(urls: &[String], gateway_at: FindGateway) -> Option<(String, u32)> {
-    let mut addresses = urls
+    let pid = urls
         .iter()
         .filter_map(|url| Url::parse(url).ok()?.socket_addrs(|| None).ok())
-        .flatten();
-    let pid = addresses.find_map(gateway_at)?;
+        .flatten()
+        .find_map(gateway_at)?;
     Some((GATEWAY.to_owned(), pid))
 }
 
-struct Watched {
+struct WatchedProcess {
     name: String,
     pid: u32,
     ticks_at_start: u64,
@@ -89,14 +89,14 @@ struct Watched {
 /// Samples processes from `start` to `finish`.
 pub(super) struct Sampler {
     started: Instant,
-    watched: Vec<Watched>,
+    watched: Vec<WatchedProcess>,
 }
 
 impl Sampler {
     /// Starts sampling. Processes that cannot be read (of another machine or user) are left out.
     pub(super) fn start(processes: Vec<(String, u32)>) -> Self {
         let watched = processes.into_iter().filter_map(|(name, pid)| {
-            Some(Watched {
+            Some(WatchedProcess {
                 name,
                 pid,
                 ticks_at_start: cpu_ticks(pid)?,
@@ -117,16 +117,16 @@ impl Sampler {
         }
     }
 
-    /// Returns the results of a run in which so many transactions became final. A process that ended meanwhile is left
-    /// out.
+    /// Returns each process's resource use in a run in which `finalised` transactions became final.
+    /// A process that has exited is left out.
     pub(super) fn finish(mut self, finalised: usize) -> Vec<ProcessUse> {
         self.sample();
-        let wall = self.started.elapsed().as_secs_f64();
+        let wall_s = self.started.elapsed().as_secs_f64();
         let used = self.watched.into_iter().filter_map(|process| {
             let ticks = cpu_ticks(process.pid)?.saturating_sub(process.ticks_at_start);
             let cpu_s = ticks as f64 / ticks_per_second() as f64;
             Some(ProcessUse {
-                cpu_percent: cpu_s / wall * 100.0,
+                cpu_percent: cpu_s / wall_s * 100.0,
                 cpu_us_per_transaction: (finalised > 0).then(|| cpu_s * 1e6 / finalised as f64),
                 rss_mb_max: process.rss_bytes_max as f64 / 1e6,
                 name: process.name,
@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn this_process_is_seen() {
+    fn the_sampler_measures_this_process_and_skips_a_missing_one() {
         let me = std::process::id();
         let used = Sampler::start(vec![("me".to_owned(), me), ("none".to_owned(), u32::MAX)]);
         let used = used.finish(10);

@@ -16,13 +16,13 @@ use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 
 use super::{
-    book::Failures,
+    book::FailureCounts,
     latency::{Latencies, Percentiles},
-    load::{Load, Schedule, Stop, error_of, stopped},
-    workload::Scene,
+    load::{Load, Schedule, StopSignal, error_of, stopped},
+    workload::DeployedWorkload,
 };
 
-/// Most reads under way. At this limit the open loop waits, which shows in the latencies.
+/// Most concurrent reads. At this limit the open loop waits, which shows in the latencies.
 const MAX_IN_FLIGHT: usize = 256;
 
 /// The methods that take turns.
@@ -35,15 +35,15 @@ const METHODS: [&str; 4] = [
 
 /// The reads of a run and what became of them.
 pub(super) struct Reads {
-    scene: Scene,
+    deployed_workload: DeployedWorkload,
     asked: AtomicUsize,
-    answers: Mutex<Answers>,
+    outcomes: Mutex<ReadOutcomes>,
 }
 
 #[derive(Default)]
-struct Answers {
+struct ReadOutcomes {
     latencies: [Latencies; METHODS.len()],
-    failures: Failures,
+    failures: FailureCounts,
 }
 
 /// Reads in the report of a run.
@@ -59,15 +59,15 @@ pub struct ReadReport {
 
 impl Reads {
     /// Returns the reads of a run with this workload.
-    pub(super) fn new(scene: Scene) -> Self {
+    pub(super) fn new(deployed_workload: DeployedWorkload) -> Self {
         Self {
-            scene,
+            deployed_workload,
             asked: AtomicUsize::new(0),
-            answers: Mutex::default(),
+            outcomes: Mutex::default(),
         }
     }
 
-    /// Returns the parameters of read `number`: about a sender, a transaction of it, or the head.
+    /// Returns the parameters of read `number`: about a sender, a transaction or the head.
     fn params(&self, load: &Load, number: usize) -> Value {
         let senders = &load.plan.senders;
         let sender = senders[number % senders.len()];
@@ -75,7 +75,7 @@ impl Reads {
             "eth_getBalance" => json!([sender, "latest"]),
             // Wallets try a transaction before they send it.
             "eth_call" => {
-                let action = self.scene.action(senders, number);
+                let action = self.deployed_workload.action(senders, number);
                 let to = match action.to {
                     TxKind::Call(to) => Some(to),
                     TxKind::Create => None,
@@ -90,13 +90,14 @@ impl Reads {
         }
     }
 
-    /// Asks the next node the next question, and records when the answer came.
+    /// Sends the next read, and records its latency or its failure.
     pub(super) async fn ask(&self, load: &Load, due: Instant) {
         let number = self.asked.fetch_add(1, Ordering::Relaxed);
         let method = number % METHODS.len();
         let request = json!({
             "jsonrpc": "2.0", "id": number, "method": METHODS[method], "params": self.params(load, number),
         });
+
         // Each round of the methods goes to another node.
         let target = load.target(number / METHODS.len());
         let answer = target.post(request.to_string().into_bytes()).await;
@@ -104,31 +105,34 @@ impl Reads {
             Ok(answer) => error_of(&answer),
             Err(error) => Some(error),
         };
-        let mut answers = self.answers.lock();
+
+        let mut outcomes = self.outcomes.lock();
         match error {
-            None => answers.latencies[method].record(due.elapsed()),
-            Some(error) => answers.failures.add(&error),
+            None => outcomes.latencies[method].record(due.elapsed()),
+            Some(error) => outcomes.failures.add(&error),
         }
     }
 
-    /// Asks `count` questions, each when it is due, until the load is to end.
+    /// Sends `count` reads, each when it is due, unless it is stopped first.
     pub(super) async fn open_loop(
         self: Arc<Self>,
         load: Arc<Load>,
         schedule: Schedule,
         count: usize,
-        mut stop: Stop,
+        mut stop: StopSignal,
     ) {
-        let gate = Arc::new(Semaphore::new(MAX_IN_FLIGHT));
+        let semaphore = Arc::new(Semaphore::new(MAX_IN_FLIGHT));
         for number in 0..count {
             let due = schedule.due(number);
             tokio::select! {
                 () = tokio::time::sleep_until(due.into()) => {}
                 () = stopped(&mut stop) => break,
             }
-            let permit = Arc::clone(&gate).acquire_owned().await;
+
+            let permit = Arc::clone(&semaphore).acquire_owned().await;
             let permit = permit.expect("the semaphore is never closed");
-            let (reads, load) = (Arc::clone(&self), Arc::clone(&load));
+            let reads = Arc::clone(&self);
+            let load = Arc::clone(&load);
             tokio::spawn(async move {
                 reads.ask(&load, due).await;
                 drop(permit);
@@ -139,13 +143,15 @@ impl Reads {
     /// Returns what became of the reads; `None` when there were none.
     pub(super) fn report(&self) -> Option<ReadReport> {
         let asked = self.asked.load(Ordering::Relaxed);
-        let answers = self.answers.lock();
-        let methods = METHODS.iter().zip(&answers.latencies);
-        let latency_ms = methods.filter_map(|(name, all)| Some((*name, all.percentiles()?)));
+        let outcomes = self.outcomes.lock();
+        let latency_ms = METHODS
+            .iter()
+            .zip(&outcomes.latencies)
+            .filter_map(|(method, latencies)| Some((*method, latencies.percentiles()?)));
         (asked > 0).then(|| ReadReport {
             asked,
             latency_ms: latency_ms.collect(),
-            failed: answers.failures.by_reason(),
+            failed: outcomes.failures.by_reason(),
         })
     }
 }

@@ -16,13 +16,13 @@ use super::{
     workload::Workload,
 };
 
-/// How transactions were handed in.
+/// How transactions are submitted.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Pace {
-    /// An open loop: so many transactions and reads a second, however slow the answers are.
+    /// An open loop: this many transactions and reads per second, however slow the answers are.
     Rate(f64),
-    /// A closed loop: so many transactions in flight, the next when one is final.
+    /// A closed loop: this many transactions in flight, with the next sent when one is final.
     InFlight(usize),
 }
 
@@ -42,13 +42,13 @@ pub struct Report {
     pub version: &'static str,
     /// Chain measured.
     pub chain_id: u64,
-    /// Nodes that transactions were handed to.
+    /// Nodes that transactions were submitted to.
     pub rpc_urls: Vec<String>,
     /// What the transactions did.
     pub workload: Workload,
-    /// How they were handed in.
+    /// How the transactions were submitted.
     pub pace: Pace,
-    /// How long they were handed in, seconds.
+    /// For how long transactions were submitted, seconds.
     pub duration_s: f64,
     /// Whether the run was ended early.
     pub interrupted: bool,
@@ -58,19 +58,19 @@ pub struct Report {
     pub offered: usize,
     /// Transactions accepted by a node.
     pub accepted: usize,
-    /// Of them, final.
+    /// Accepted transactions that became final.
     pub finalised: usize,
-    /// What became of the others.
+    /// What became of the accepted transactions that did not become final.
     pub unfinished: Unfinished,
-    /// Offered per second.
+    /// Transactions offered per second.
     pub offered_per_s: f64,
-    /// Goodput: final while transactions were handed in, per second.
+    /// Goodput: transactions that became final per second, while transactions were submitted.
     pub finalised_per_s: f64,
-    /// The same in millions of gas per second.
+    /// Goodput in millions of gas per second.
     pub mgas_per_s: f64,
-    /// What this machine could check.
+    /// The rate at which this machine can check signatures.
     pub signature_limit: SignatureLimit,
-    /// Goodput over the signature limit.
+    /// Goodput divided by the signature limit.
     pub of_signature_limit: f64,
     /// From the moment a transaction was due until a node had accepted it, milliseconds.
     pub accepted_ms: Option<Percentiles>,
@@ -86,56 +86,60 @@ pub struct Report {
     pub blocks: usize,
     /// Most transactions of the run in one block.
     pub transactions_in_block_max: usize,
-    /// By how much the bench itself was late at worst; large values mean that the machine, or the
-    /// bench, was the limit.
+    /// The most that the bench itself fell behind its schedule. A large value means that the
+    /// machine or the bench was the bottleneck.
     pub late_ms_max: f64,
     /// Receipts fetched and checked.
     pub receipts_checked: usize,
-    /// Of them, missing or of a failed transaction.
+    /// Checked receipts that were missing or showed a failed transaction.
     pub receipts_bad: usize,
     /// Requests that were refused, by reason.
     pub refusals: BTreeMap<String, usize>,
-    /// CPU and memory of registry, nodes and the gateway in use, if they run on this machine, and of the bench.
+    /// CPU and memory use of the bench, and of the registry, nodes and gateway that run on this
+    /// machine.
     pub processes: Vec<ProcessUse>,
-    /// For the plot, and for the share that was final in time.
+    /// The latencies until acceptance and until finality, in that order. Used for the plot, and
+    /// for the share of transactions that were final in time.
     #[serde(skip)]
     pub(super) latencies: [Latencies; 2],
 }
 
-/// A row of percentiles.
-fn percentiles(name: &str, found: Option<Percentiles>) -> Option<[table::Cell; 6]> {
+/// Returns a table row of percentiles, or `None` if nothing was measured.
+fn percentiles(name: &str, measured: Option<Percentiles>) -> Option<[table::Cell; 6]> {
     let Percentiles {
         p50,
         p90,
         p99,
         p999,
         max,
-    } = found?;
+    } = measured?;
     let cell = |ms: f64| table::plain(format!("{ms:.1}"));
     let name = table::plain(name);
     Some([name, cell(p50), cell(p90), cell(p99), cell(p999), cell(max)])
 }
 
 impl Report {
-    /// Whether everything accepted is final, every checked receipt is good, and no subscriber missed anything. After a run that was ended early,
-    /// transactions may still be pending.
+    /// Returns whether every accepted transaction is final, every checked receipt is good, and no
+    /// subscriber missed anything. After an interrupted run, transactions may still be pending.
     pub fn is_clean(&self) -> bool {
-        let pending = if self.interrupted {
+        let allowed_unfinished = if self.interrupted {
             self.unfinished.pending
         } else {
             0
         };
-        let subscribers = self.subscribers.as_ref();
-        self.unfinished.count() == pending
+        self.unfinished.count() == allowed_unfinished
             && self.receipts_bad == 0
-            && subscribers.is_none_or(SubscriberReport::is_clean)
+            && self
+                .subscribers
+                .as_ref()
+                .is_none_or(SubscriberReport::is_clean)
     }
 
-    /// Returns the share of all offered transactions that were final within so many milliseconds after they were due,
-    /// 0 to 1.
+    /// Returns the share of offered transactions, from 0 to 1, that were final within `limit_ms` of
+    /// being due.
     pub(super) fn in_time(&self, limit_ms: f64) -> f64 {
-        let [_, until_final] = &self.latencies;
-        until_final.count_within(limit_ms) as f64 / self.offered.max(1) as f64
+        let [_, finality_latencies] = &self.latencies;
+        finality_latencies.count_within(limit_ms) as f64 / self.offered.max(1) as f64
     }
 
     /// Returns the latency over the percentile, as a chart.
@@ -143,7 +147,7 @@ impl Report {
         let names = ["accepted", "final"];
         let lines = names.iter().zip(&self.latencies);
         let ticks = ["0", "90", "99", "99.9", "99.99", "99.999"];
-        let end = self.latencies[1]
+        let max_nines = self.latencies[1]
             .curve()
             .last()
             .map_or(1.0, |(x, _)| x.ceil());
@@ -152,12 +156,12 @@ impl Report {
                 "Latency at {:.0} transactions per second ({})",
                 self.finalised_per_s, self.workload
             ),
-            across: "percentile".to_owned(),
-            ticks: (0..=end as usize)
+            x_label: "percentile".to_owned(),
+            ticks: (0..=max_nines as usize)
                 .zip(ticks)
-                .map(|(place, label)| (place as f64, label.to_owned()))
+                .map(|(nines, label)| (nines as f64, label.to_owned()))
                 .collect(),
-            up: "ms".to_owned(),
+            y_label: "ms".to_owned(),
             lines: lines
                 .map(|(name, latencies)| Line {
                     name: (*name).to_owned(),
@@ -210,6 +214,7 @@ impl Report {
                 ),
             ),
         ];
+
         if let Some(reads) = &self.reads {
             let failed: usize = reads.failed.values().sum();
             let rate = reads.asked as f64 / self.duration_s.max(f64::MIN_POSITIVE);
@@ -231,6 +236,7 @@ impl Report {
         if self.interrupted {
             facts.push(("Note", "the run was interrupted".to_owned()));
         }
+
         let mut text = table::facts(&facts);
         self.write_tables(&mut text);
         self.write_failures(&mut text);
@@ -259,36 +265,47 @@ impl Report {
         for (method, latencies) in self.reads.iter().flat_map(|reads| &reads.latency_ms) {
             rows.extend(percentiles(method, Some(*latencies)));
         }
-        let delay = self.subscribers.as_ref().and_then(|all| all.delay_ms);
+        let delay = self
+            .subscribers
+            .as_ref()
+            .and_then(|subscribers| subscribers.delay_ms);
         rows.extend(percentiles("block to frame", delay));
         if !rows.is_empty() {
             let headings = ["LATENCY, MS", "P50", "P90", "P99", "P99.9", "MAX"];
             let _ = write!(text, "\n{}", table::render(headings, &rows, false));
         }
-        let process = |process: &ProcessUse| {
-            let each = process.cpu_us_per_transaction;
+
+        let process_row = |process: &ProcessUse| {
+            let cpu_us = process.cpu_us_per_transaction;
             [
                 table::plain(&process.name),
                 table::plain(format!("{:.1} %", process.cpu_percent)),
-                table::plain(each.map_or("-".to_owned(), |us| format!("{us:.0} us"))),
+                table::plain(cpu_us.map_or("-".to_owned(), |us| format!("{us:.0} us"))),
                 table::plain(format!("{:.1} MB", process.rss_mb_max)),
                 table::plain(process.pid.to_string()),
             ]
         };
-        let rows: Vec<_> = self.processes.iter().map(process).collect();
+        let rows: Vec<_> = self.processes.iter().map(process_row).collect();
         let headings = ["PROCESS", "CPU", "PER TRANSACTION", "MEMORY", "PID"];
         let _ = write!(text, "\n{}", table::render(headings, &rows, false));
     }
 
     fn write_failures(&self, text: &mut String) {
-        let reads = self.reads.iter().flat_map(|reads| &reads.failed);
-        let cut = self.subscribers.iter().flat_map(|all| &all.cut);
         let refusals = self.refusals.iter().map(|failure| ("refused", failure));
-        let reads = reads.map(|failure| ("failed read", failure));
-        let cut = cut.map(|failure| ("CUT SUBSCRIBER", failure));
-        for (what, (why, count)) in refusals.chain(reads).chain(cut) {
+        let failed_reads = self
+            .reads
+            .iter()
+            .flat_map(|reads| &reads.failed)
+            .map(|failure| ("failed read", failure));
+        let cut_subscribers = self
+            .subscribers
+            .iter()
+            .flat_map(|subscribers| &subscribers.cut)
+            .map(|failure| ("CUT SUBSCRIBER", failure));
+        for (what, (why, count)) in refusals.chain(failed_reads).chain(cut_subscribers) {
             let _ = writeln!(text, "{what}: {count} x {why}");
         }
+
         let Unfinished {
             pending,
             dropped,

@@ -1,4 +1,4 @@
-//! One run: prepares senders and transactions, hands them in, waits until all is final, and reports.
+//! One run: prepares senders and transactions, submits them, waits for finality, and reports.
 
 use std::{
     sync::Arc,
@@ -20,34 +20,35 @@ use tokio::{sync::watch, task::JoinSet};
 use super::{
     FindGateway, LoadArgs,
     limit::SignatureLimit,
-    load::{Load, Schedule, Stop, Target, stopped},
+    load::{Load, Schedule, StopSignal, Target, stopped},
     plan::Plan,
     processes::{self, Sampler},
     reads::Reads,
     report::{Pace, Report},
-    sockets::raise_open_files,
-    subscribers::{Arrivals, Subscribers},
+    sockets::raise_open_file_limit,
+    subscribers::{BlockArrivals, Subscribers},
     treasury::Treasury,
     watch as chain,
-    workload::{Scene, Workload},
+    workload::{DeployedWorkload, Workload},
 };
 
 /// Most transactions of one run: they are signed and kept in memory beforehand, about 1 KiB each.
 const MAX_TRANSACTIONS: usize = 2_000_000;
-/// The same where each creates a contract: about 4 KiB each.
+/// Most transactions of a run in which each creates a contract: these take about 4 KiB each.
 const MAX_CREATIONS: usize = 500_000;
 /// Most accounts of one run.
 const MAX_SENDERS: usize = 10_000;
-/// Time in which no transaction becomes final: a closed loop needs no more than one in this time for each in flight.
-const FASTEST: Duration = Duration::from_millis(5);
+/// A lower bound on the time to finality. It limits how many transactions a closed loop can use,
+/// and so how many must be signed beforehand.
+const MIN_TIME_TO_FINALITY: Duration = Duration::from_millis(5);
 /// Timeout of one call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout of the registry's answer.
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(5);
 /// An idle system is polled rarely: answering would be most of its work.
-const IDLE_POLL: Duration = Duration::from_millis(500);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a run that is ended early waits for what it has sent.
-const INTERRUPTED_DRAIN: Duration = Duration::from_secs(2);
+const INTERRUPTED_DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The system that is measured.
 pub(super) struct System {
@@ -58,7 +59,7 @@ pub(super) struct System {
     processes: Vec<(String, u32)>,
     pub(super) limit: SignatureLimit,
     treasury: Treasury,
-    scene: Scene,
+    deployed_workload: DeployedWorkload,
 }
 
 /// Returns the JSON-RPC addresses of the healthy, approved nodes, as this machine reaches them.
@@ -84,12 +85,12 @@ async fn common_chain_id(nodes: &[JsonRpc]) -> anyhow::Result<u64> {
     let first = *ids
         .first()
         .context("no node to use; specify one with --rpc")?;
-    if let Some(place) = ids.iter().position(|id| *id != first) {
+    if let Some(index) = ids.iter().position(|id| *id != first) {
         bail!(
             "{} is of chain {first}, {} of chain {}; name nodes of one chain",
             nodes[0].name(),
-            nodes[place].name(),
-            ids[place]
+            nodes[index].name(),
+            ids[index]
         );
     }
     Ok(first)
@@ -104,7 +105,8 @@ impl System {
         for url in &args.rpc {
             check_url("--rpc", url)?;
         }
-        let named = || {
+
+        let named_registry = || {
             args.registry.client(
                 args.registry
                     .named()
@@ -115,7 +117,7 @@ impl System {
         let status = async {
             args.found
                 .clone()
-                .map_or_else(named, Ok)?
+                .map_or_else(named_registry, Ok)?
                 .with_timeout(REGISTRY_TIMEOUT)
                 .status()
                 .await
@@ -124,8 +126,9 @@ impl System {
         let urls = match (&args.rpc[..], &status) {
             ([], Ok(status)) => healthy_rpc_urls(status)?,
             ([], Err(error)) => bail!("{error:#}\nOr specify the nodes: --rpc URL,URL,…"),
-            (named, _) => named.to_vec(),
+            (given_urls, _) => given_urls.to_vec(),
         };
+
         let token = args.token.read()?;
         let endpoint = |url| Endpoint {
             url,
@@ -148,7 +151,8 @@ impl System {
         let key_file = args.funder_key_file.as_deref();
         let mut treasury = Treasury::open(&nodes[0], chain_id, key_file).await?;
         let send = async |actions| treasury.send(actions).await;
-        let scene = Scene::set(args.workload, args.holders.get(), send).await?;
+        let deployed_workload =
+            DeployedWorkload::deploy(args.workload, args.holders.get(), send).await?;
         progress.finish_and_clear();
         Ok(Self {
             endpoints,
@@ -157,7 +161,7 @@ impl System {
             processes,
             limit,
             treasury,
-            scene,
+            deployed_workload,
         })
     }
 
@@ -170,29 +174,41 @@ impl System {
         args: &LoadArgs,
         pace: Pace,
         duration: Duration,
-        interrupt: &mut super::Interrupt,
+        interrupt: &mut super::CtrlCHandler,
     ) -> anyhow::Result<Report> {
-        let batch = args.batch.get();
-        let count = transactions_of(args, pace, duration, self.limit.transactions_per_s)?;
-        let senders = senders_of(args, pace, count)?;
+        let batch_size = args.batch.get();
+        let count = transaction_count(args, pace, duration, self.limit.transactions_per_s)?;
+        let senders = sender_count(args, pace, count)?;
         let progress = output::spinner("");
         let show = |text: String| progress.set_message(text);
-        let plan = Plan::prepare(&mut self.treasury, &self.scene, senders, count, &show).await?;
+        let plan = Plan::prepare(
+            &mut self.treasury,
+            &self.deployed_workload,
+            senders,
+            count,
+            &show,
+        )
+        .await?;
         progress.finish_and_clear();
 
-        raise_open_files();
-        let target = |endpoint: &Endpoint| match args.websocket {
-            true => Ok(Target::websocket(endpoint, CALL_TIMEOUT)),
-            false => Target::new(endpoint, CALL_TIMEOUT),
+        raise_open_file_limit();
+        let target = |endpoint: &Endpoint| {
+            if args.websocket {
+                Ok(Target::websocket(endpoint, CALL_TIMEOUT))
+            } else {
+                Target::new(endpoint, CALL_TIMEOUT)
+            }
         };
         let targets = self
             .endpoints
             .iter()
             .map(target)
             .collect::<Result<_, _>>()?;
-        let load = Arc::new(Load::new(targets, plan, batch, args.connections.get()));
-        let reads = Arc::new(Reads::new(self.scene.clone()));
-        let arrivals = Arc::new(Arrivals::default());
+        let load = Arc::new(Load::new(targets, plan, batch_size, args.connections.get()));
+        let reads = Arc::new(Reads::new(self.deployed_workload.clone()));
+
+        // Start the subscribers, the block watcher and the sampler before the load.
+        let arrivals = Arc::new(BlockArrivals::default());
         let subscribers = match args.subscribers {
             Some(count) => {
                 let connecting =
@@ -204,8 +220,8 @@ impl System {
         let first_height = self.nodes[0].block_number().await? + 1;
         arrivals.start_at(first_height);
         let (end_watching, watching) = watch::channel(false);
-        let poll = if count == 0 {
-            IDLE_POLL
+        let poll_interval = if count == 0 {
+            IDLE_POLL_INTERVAL
         } else {
             args.poll_interval
         };
@@ -214,57 +230,62 @@ impl System {
             Arc::clone(&load),
             Arc::clone(&arrivals),
             first_height,
-            poll,
+            poll_interval,
             watching,
         ));
         let mut sampler = Sampler::start(self.processes.clone());
 
         let stop = interrupt.listen();
-        let started = Instant::now();
-        let offering = Offering {
+        let started_at = Instant::now();
+        let generator = LoadGenerator {
             load: Arc::clone(&load),
             reads: Arc::clone(&reads),
             reads_share: args.reads,
             pace,
-            batch,
+            batch_size,
             count,
-            started,
+            started_at,
             duration,
         };
-        let mut offering = tokio::spawn(offering.run(stop.clone()));
+        let mut generator = tokio::spawn(generator.run(stop.clone()));
+
         let bar = output::bar(count as u64);
         let mut tick = tokio::time::interval(processes::SAMPLE_INTERVAL);
-        // The load itself, then its end: everything accepted is to become final.
-        let mut ended: Option<Ended> = None;
+        // Wait for the load to end, and then for every accepted transaction to become final.
+        let mut ended: Option<LoadEnd> = None;
         loop {
             tokio::select! {
-                lateness = &mut offering, if ended.is_none() => {
-                    ended = Some(Ended {
-                        at: Instant::now(),
-                        lateness: lateness.context("the sender task exited early")?,
+                max_lateness = &mut generator, if ended.is_none() => {
+                    ended = Some(LoadEnd {
+                        ended_at: Instant::now(),
+                        max_lateness: max_lateness.context("the sender task exited early")?,
                         finalised: load.book().finalised,
                     });
                 }
                 _ = tick.tick() => {
                     sampler.sample();
                     bar.set_position(load.book().finalised as u64);
-                    bar.set_message(progress_of(&load, started));
+                    bar.set_message(progress_line(&load, started_at));
                     if ended.is_some() {
                         load.close_gaps().await;
                     }
                 }
-                () = load.changed.notified(), if ended.is_some() => {}
+                () = load.book_changed.notified(), if ended.is_some() => {}
             }
-            let drain = if *stop.borrow() {
-                INTERRUPTED_DRAIN.min(args.drain)
+
+            let drain_timeout = if *stop.borrow() {
+                INTERRUPTED_DRAIN_TIMEOUT.min(args.drain)
             } else {
                 args.drain
             };
-            let is_over = |ended: &Ended| load.book().is_settled() || ended.at.elapsed() >= drain;
+            let is_over = |ended: &LoadEnd| {
+                load.book().is_settled() || ended.ended_at.elapsed() >= drain_timeout
+            };
             if ended.as_ref().is_some_and(is_over) {
                 break;
             }
         }
+
         let ended = ended.context("the load has not ended")?;
         let finalised = load.book().finalised;
         let processes = sampler.finish(finalised);
@@ -282,9 +303,12 @@ impl System {
         let unfinished = chain::trace(&self.nodes, &load).await;
         let receipts = chain::check_receipts(&self.nodes, &load).await;
         progress.finish_and_clear();
+
         let interrupted = *stop.borrow();
         let book = load.book();
-        let seconds = (ended.at - started).as_secs_f64().max(f64::MIN_POSITIVE);
+        let seconds = (ended.ended_at - started_at)
+            .as_secs_f64()
+            .max(f64::MIN_POSITIVE);
         let finalised_per_s = ended.finalised as f64 / seconds;
         Ok(Report {
             version: env!("CARGO_PKG_VERSION"),
@@ -308,28 +332,31 @@ impl System {
             mgas_per_s: finalised_per_s * blocks.gas_per_transaction() / 1e6,
             signature_limit: self.limit,
             of_signature_limit: finalised_per_s / self.limit.transactions_per_s,
-            accepted_ms: book.until_accepted.percentiles(),
-            final_ms: book.until_final.percentiles(),
-            outcome_ms: book.until_outcome.percentiles(),
+            accepted_ms: book.accept_latencies.percentiles(),
+            final_ms: book.finality_latencies.percentiles(),
+            outcome_ms: book.outcome_latencies.percentiles(),
             reads: reads.report(),
             subscribers,
             blocks: blocks.count,
-            transactions_in_block_max: blocks.transactions_max,
-            late_ms_max: ended.lateness.as_secs_f64() * 1e3,
+            transactions_in_block_max: blocks.max_run_transactions_per_block,
+            late_ms_max: ended.max_lateness.as_secs_f64() * 1e3,
             receipts_checked: receipts.checked,
             receipts_bad: receipts.bad,
             refusals: book.refusals.by_reason(),
             processes,
-            latencies: [book.until_accepted.clone(), book.until_final.clone()],
+            latencies: [
+                book.accept_latencies.clone(),
+                book.finality_latencies.clone(),
+            ],
         })
     }
 }
 
-/// Returns how many transactions a run needs, on a machine that can check so many per second.
+/// Returns how many transactions a run needs, if the machine can check `checked_per_s` per second.
 ///
 /// # Errors
-/// A [`Usage`] error when they are none, or too many for one run.
-pub(super) fn transactions_of(
+/// A [`Usage`] error when the run would have no transactions, or too many.
+pub(super) fn transaction_count(
     args: &LoadArgs,
     pace: Pace,
     duration: Duration,
@@ -338,21 +365,23 @@ pub(super) fn transactions_of(
     let seconds = duration.as_secs_f64();
     let count = match pace {
         Pace::Rate(rate) => rate * (1.0 - args.reads) * seconds,
-        // As many as could become final, by the time that each takes and by the signatures.
+        // Plan as many transactions as could possibly become final, given the shortest time to
+        // finality and the signature limit.
         Pace::InFlight(count) => {
-            let turns = seconds / FASTEST.as_secs_f64();
+            let turns = seconds / MIN_TIME_TO_FINALITY.as_secs_f64();
             let possible = (count as f64 * turns).min(checked_per_s * seconds);
             possible.max(count as f64)
         }
     };
     let count = count.round();
-    let most = match args.workload {
+
+    let max_count = match args.workload {
         Workload::Create => MAX_CREATIONS,
         _ => MAX_TRANSACTIONS,
     };
-    if count > most as f64 {
+    if count > max_count as f64 {
         return Err(Usage(format!(
-            "{count} transactions for {pace} in {seconds} s: at most {most} fit in one run; make it shorter"
+            "{count} transactions for {pace} in {seconds} s: at most {max_count} fit in one run; make it shorter"
         )));
     }
     if count < 1.0 && pace != Pace::Rate(0.0) {
@@ -365,25 +394,26 @@ pub(super) fn transactions_of(
 }
 
 /// How the load ended.
-struct Ended {
-    at: Instant,
+struct LoadEnd {
+    ended_at: Instant,
     /// The longest delay of the open loop itself.
-    lateness: Duration,
-    /// Transactions that were final then.
+    max_lateness: Duration,
+    /// Transactions that were final when the load ended.
     finalised: usize,
 }
 
-/// Returns how many accounts send: a multiple of the transactions in one request, so that the same ones always send
-/// together.
-fn senders_of(args: &LoadArgs, pace: Pace, count: usize) -> anyhow::Result<usize> {
-    let (batch, named) = (args.batch.get(), args.senders.map(|senders| senders.get()));
+/// Returns how many accounts send. The number is a multiple of the batch size, so that the same
+/// accounts always share a request.
+fn sender_count(args: &LoadArgs, pace: Pace, count: usize) -> anyhow::Result<usize> {
+    let batch_size = args.batch.get();
+    let requested_senders = args.senders.map(|senders| senders.get());
     let senders = match pace {
-        Pace::Rate(rate) => named
+        Pace::Rate(rate) => requested_senders
             .unwrap_or(((rate / 2.0) as usize).clamp(10, 1_000))
             .min(count),
         Pace::InFlight(in_flight) => in_flight,
     };
-    let senders = senders.next_multiple_of(batch);
+    let senders = senders.next_multiple_of(batch_size);
     ensure!(
         senders <= MAX_SENDERS,
         Usage(format!("{senders} senders: at most {MAX_SENDERS}"))
@@ -392,53 +422,55 @@ fn senders_of(args: &LoadArgs, pace: Pace, count: usize) -> anyhow::Result<usize
 }
 
 /// The tasks that send and read.
-struct Offering {
+struct LoadGenerator {
     load: Arc<Load>,
     reads: Arc<Reads>,
     /// Reads among all requests, 0 to 1.
     reads_share: f64,
     pace: Pace,
-    batch: usize,
+    batch_size: usize,
     count: usize,
-    started: Instant,
+    started_at: Instant,
     duration: Duration,
 }
 
-impl Offering {
+impl LoadGenerator {
     /// Sends and reads until the end of the run. Returns the longest delay of the open loop itself.
-    async fn run(self, mut stop: Stop) -> Duration {
-        let end = self.started + self.duration;
+    async fn run(self, mut stop: StopSignal) -> Duration {
+        let end = self.started_at + self.duration;
         match self.pace {
             Pace::Rate(rate) => {
-                let schedule = |share: f64, batch| Schedule {
-                    started: self.started,
-                    rate: rate * share,
-                    batch,
+                let schedule = |share: f64, batch_size| Schedule {
+                    started_at: self.started_at,
+                    requests_per_s: rate * share,
+                    batch_size,
                 };
-                let count = (rate * self.reads_share * self.duration.as_secs_f64()) as usize;
+                let read_count = (rate * self.reads_share * self.duration.as_secs_f64()) as usize;
                 let reading = Arc::clone(&self.reads).open_loop(
                     Arc::clone(&self.load),
                     schedule(self.reads_share, 1),
-                    count,
+                    read_count,
                     stop.clone(),
                 );
                 let sending = Arc::clone(&self.load).open_loop(
-                    schedule(1.0 - self.reads_share, self.batch),
+                    schedule(1.0 - self.reads_share, self.batch_size),
                     self.count,
                     stop.clone(),
                 );
-                let (lateness, ()) = tokio::join!(sending, reading);
+                let (max_lateness, ()) = tokio::join!(sending, reading);
+
+                // The run lasts its full duration, even if there is nothing more to send.
                 tokio::select! {
                     () = tokio::time::sleep_until(end.into()) => {}
                     () = stopped(&mut stop) => {}
                 }
-                lateness
+                max_lateness
             }
             Pace::InFlight(in_flight) => {
-                let reads_each = self.reads_share / (1.0 - self.reads_share);
+                let reads_per_transaction = self.reads_share / (1.0 - self.reads_share);
                 let mut groups = JoinSet::new();
-                for group in 0..in_flight.div_ceil(self.batch) {
-                    let reads = (Arc::clone(&self.reads), reads_each);
+                for group in 0..in_flight.div_ceil(self.batch_size) {
+                    let reads = (Arc::clone(&self.reads), reads_per_transaction);
                     let load = Arc::clone(&self.load);
                     groups.spawn(load.closed_loop(group, end, reads, stop.clone()));
                 }
@@ -450,11 +482,11 @@ impl Offering {
 }
 
 /// Returns one line about the progress of a run.
-fn progress_of(load: &Load, started: Instant) -> String {
+fn progress_line(load: &Load, started_at: Instant) -> String {
     let book = load.book();
     format!(
         "{:>4} s  offered {}  accepted {}  final {}",
-        started.elapsed().as_secs(),
+        started_at.elapsed().as_secs(),
         book.offered,
         book.accepted,
         book.finalised

@@ -1,8 +1,8 @@
-//! The search for the highest rate that a system sustains: doubles the rate until one is too high, then bisects. Pure;
-//! [`super::run`] runs the steps.
+//! The search for the highest rate that a system sustains: doubles the rate until it is too high,
+//! then bisects. The module is pure; [`super::highest`] runs the steps.
 
-/// The search ends when the lowest rate that was too high is at most this factor above the highest that was not: runs
-/// of the same rate differ as much.
+/// The search ends when the lowest rate that was too high is within this factor of the highest
+/// sustained rate. More precision would be noise: runs at the same rate differ by as much.
 const PRECISION: f64 = 1.05;
 /// Below this rate, transactions a second, the search gives up.
 const LOWEST_RATE: f64 = 1.0;
@@ -12,7 +12,7 @@ const LOWEST_RATE: f64 = 1.0;
 pub(super) enum Outcome {
     /// The rate was sustained.
     Sustained,
-    /// The rate was nearly sustained: a pause of the machine may be the cause, so that it is tried once more.
+    /// The rate was nearly sustained. It is tried once more, in case the machine merely stalled.
     Missed,
     /// The rate was far too high.
     Overloaded,
@@ -21,51 +21,57 @@ pub(super) enum Outcome {
 /// The state of a search.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Search {
-    next: f64,
-    sustained: Option<f64>,
-    too_high: Option<f64>,
+    candidate_rate: f64,
+    highest_sustained: Option<f64>,
+    lowest_too_high: Option<f64>,
     /// Whether the next rate was missed once.
-    repeats: bool,
+    is_retry: bool,
 }
 
 impl Search {
     /// Starts a search with this rate.
     pub(super) fn new(first: f64) -> Self {
         Self {
-            next: first.max(LOWEST_RATE),
-            sustained: None,
-            too_high: None,
-            repeats: false,
+            candidate_rate: first.max(LOWEST_RATE),
+            highest_sustained: None,
+            lowest_too_high: None,
+            is_retry: false,
         }
     }
 
     /// Returns the rate to try next, or `None` when the search is over.
     pub(super) fn next_rate(&self) -> Option<f64> {
-        let narrow = |(low, high): (f64, f64)| high / low <= PRECISION;
-        let over = self.next < LOWEST_RATE
-            || [self.sustained, self.too_high].contains(&Some(self.next))
-            || self.sustained.zip(self.too_high).is_some_and(narrow);
-        (!over).then_some(self.next)
+        let is_too_low = self.candidate_rate < LOWEST_RATE;
+        let is_already_decided =
+            [self.highest_sustained, self.lowest_too_high].contains(&Some(self.candidate_rate));
+        let is_precise_enough = self
+            .highest_sustained
+            .zip(self.lowest_too_high)
+            .is_some_and(|(low, high)| high / low <= PRECISION);
+
+        let is_over = is_too_low || is_already_decided || is_precise_enough;
+        (!is_over).then_some(self.candidate_rate)
     }
 
     /// Returns the highest rate that was sustained.
     pub(super) fn highest(&self) -> Option<f64> {
-        self.sustained
+        self.highest_sustained
     }
 
     /// Records the outcome of a step at the rate of [`Self::next_rate`].
     pub(super) fn record(&mut self, outcome: Outcome) {
-        let rate = self.next;
+        let rate = self.candidate_rate;
         match outcome {
-            Outcome::Sustained => self.sustained = Some(rate),
-            Outcome::Missed if !self.repeats => {
-                self.repeats = true;
+            Outcome::Sustained => self.highest_sustained = Some(rate),
+            Outcome::Missed if !self.is_retry => {
+                self.is_retry = true;
                 return;
             }
-            Outcome::Missed | Outcome::Overloaded => self.too_high = Some(rate),
+            Outcome::Missed | Outcome::Overloaded => self.lowest_too_high = Some(rate),
         }
-        self.repeats = false;
-        self.next = match (self.sustained, self.too_high) {
+
+        self.is_retry = false;
+        self.candidate_rate = match (self.highest_sustained, self.lowest_too_high) {
             (Some(low), Some(high)) => (low * high).sqrt().round(),
             (Some(low), None) => low * 2.0,
             (None, _) => rate / 2.0,
@@ -74,17 +80,19 @@ impl Search {
 
     /// Returns about how many steps are left.
     pub(super) fn steps_left(&self) -> usize {
-        let (low, high) = match (self.sustained, self.too_high) {
-            _ if self.next_rate().is_none() => return 0,
-            (Some(low), Some(high)) => (low, high),
-            // Another doubling or halving, then the bisection between two rates.
-            _ => return 1 + bisections(2.0),
-        };
-        bisections(high / low)
+        if self.next_rate().is_none() {
+            return 0;
+        }
+
+        match (self.highest_sustained, self.lowest_too_high) {
+            (Some(low), Some(high)) => bisections(high / low),
+            // Assume one more doubling or halving, and then a bisection between those two rates.
+            _ => 1 + bisections(2.0),
+        }
     }
 }
 
-/// Returns how often a factor between two rates is halved until it is below the precision.
+/// Returns how many bisections narrow the `factor` between two rates down to [`PRECISION`].
 fn bisections(factor: f64) -> usize {
     (factor.ln() / PRECISION.ln()).log2().ceil().max(0.0) as usize
 }

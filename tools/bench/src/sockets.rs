@@ -1,4 +1,4 @@
-//! WebSocket connections of the bench: those of a load (`--websocket`), and what subscribers share with them.
+//! WebSocket connections for a load (`--websocket`), and helpers that the subscribers use too.
 
 use std::time::Duration;
 
@@ -16,13 +16,14 @@ use tokio_tungstenite::{
     tungstenite::{Message, client::IntoClientRequest, protocol::WebSocketConfig},
 };
 
-/// Read buffer of a connection, bytes: some headers. The library's own, 128 KiB, would be a gigabyte for all.
+/// The read buffer of a connection, enough for a few headers. The library's default of 128 KiB
+/// would add up to a gigabyte over all connections.
 const READ_BUFFER_BYTES: usize = 4 << 10;
 
 /// A connection to a node.
 pub(super) type Socket = WebSocketStream<MaybeTlsStream<TcpStream>>;
 
-/// Connects to the node at this HTTP address, and shows it the token that it asks for.
+/// Opens a WebSocket to a node's HTTP address, with the URL's credentials or the bearer token.
 ///
 /// # Errors
 /// When the node cannot be reached or refuses the connection.
@@ -33,35 +34,37 @@ pub(super) async fn connect(node: &Endpoint) -> anyhow::Result<Socket> {
     request
         .headers_mut()
         .extend(authorization.map(|value| (AUTHORIZATION, value)));
+
     let config = WebSocketConfig::default().read_buffer_size(READ_BUFFER_BYTES);
     let (socket, _) = connect_async_with_config(request, Some(config), true).await?;
     Ok(socket)
 }
 
-/// Raises the limit of open files to what the system allows: the usual one is below a thousand connections and what else
-/// the bench has open.
-pub(super) fn raise_open_files() {
+/// Raises the limit of open files to the most that the system allows. The usual limit is too low
+/// for a thousand connections plus the bench's other files.
+pub(super) fn raise_open_file_limit() {
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
-    // A limit that cannot be raised shows when a connection cannot be opened.
+    // Ignore a failure: if the limit is too low, opening a connection reports the error later.
     let _ = setrlimit(Resource::Nofile, limit);
 }
 
-/// Connections to one node. Each has one request at a time, as those of HTTP; there are as many as requests under way.
+/// A pool of connections to one node. As with HTTP, each connection carries one request at a time,
+/// so the pool grows to the number of concurrent requests.
 #[derive(Debug)]
-pub(super) struct Sockets {
+pub(super) struct SocketPool {
     node: Endpoint,
     timeout: Duration,
-    idle: Mutex<Vec<Socket>>,
+    idle_sockets: Mutex<Vec<Socket>>,
 }
 
-impl Sockets {
+impl SocketPool {
     /// Returns the connections to a node; none is open yet.
     pub(super) fn new(node: Endpoint, timeout: Duration) -> Self {
         Self {
             node,
             timeout,
-            idle: Mutex::default(),
+            idle_sockets: Mutex::default(),
         }
     }
 
@@ -71,9 +74,9 @@ impl Sockets {
     /// [`RpcError::Unreachable`].
     pub(super) async fn post(&self, body: &str) -> Result<Value, RpcError> {
         loop {
-            let idle = self.idle.lock().pop();
-            let is_new = idle.is_none();
-            let asked = async {
+            let idle = self.idle_sockets.lock().pop();
+            let is_new_connection = idle.is_none();
+            let exchange = async {
                 let mut socket = match idle {
                     Some(socket) => socket,
                     None => connect(&self.node).await?,
@@ -81,13 +84,14 @@ impl Sockets {
                 let answer = ask(&mut socket, body).await?;
                 anyhow::Ok((socket, answer))
             };
-            let why = match timeout(self.timeout, asked).await {
+
+            let why = match timeout(self.timeout, exchange).await {
                 Ok(Ok((socket, answer))) => {
-                    self.idle.lock().push(socket);
+                    self.idle_sockets.lock().push(socket);
                     return Ok(answer);
                 }
-                // A node closes a connection that was idle for long.
-                Ok(Err(_)) if !is_new => continue,
+                // A node closes connections that stay idle for long, so try another connection.
+                Ok(Err(_)) if !is_new_connection => continue,
                 Ok(Err(error)) => format!("{error:#}"),
                 Err(_) => "request timed out".to_owned(),
             };

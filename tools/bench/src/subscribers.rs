@@ -1,7 +1,9 @@
-//! WebSocket clients beside a load (`--subscribers`), and whether each gets everything once and in order.
+//! Runs WebSocket clients beside a load (`--subscribers`), and checks that each receives every
+//! event once and in order.
 //!
-//! Each subscribes to all logs and to new heads, after the same block. What it has received at the end is compared with
-//! the blocks of the chain. A connection that a node closes stays closed: the report shows the reason.
+//! Each client subscribes to all logs and to new heads, starting after the same block. At the end,
+//! what it has received is compared with the chain's blocks. A connection that a node closes is not
+//! reopened, and the report shows the reason.
 
 mod tally;
 #[cfg(test)]
@@ -34,80 +36,86 @@ use tokio_tungstenite::tungstenite::Message;
 
 use self::tally::{Notification, Tally};
 use super::{
-    book::Failures,
+    book::FailureCounts,
     latency::{Latencies, Percentiles},
     load::error_of,
-    sockets::{Socket, connect, raise_open_files},
+    sockets::{Socket, connect, raise_open_file_limit},
 };
 
-/// Most subscribers of one run: a machine has about 28,000 ports for connections to one address, and the nodes need
-/// memory for each.
+/// Most subscribers of one run. A machine has about 28,000 ports for connections to one address,
+/// and the nodes need memory for each connection.
 const MAX_SUBSCRIBERS: usize = 10_000;
-/// Connections that are opened at one time: fewer than wait in the queue of a listening socket.
-const OPENING: usize = 64;
-/// Blocks whose time is kept. A node closes a connection that is 128 blocks behind.
+/// Connections that are opened concurrently. They must fit in a listening socket's backlog.
+const MAX_CONCURRENT_CONNECTS: usize = 64;
+/// Blocks whose arrival time is kept. A node closes a connection that is 128 blocks behind.
 const KEPT_BLOCKS: usize = 1_024;
 /// How long subscribers may take, after the load, to receive the last block.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause before a node is asked for its head again.
-const HEAD_POLL: Duration = Duration::from_millis(20);
+const HEAD_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Blocks whose logs are counted with one request: their logs fit into one answer.
-const BATCH: usize = 10;
+const BLOCKS_PER_LOG_REQUEST: usize = 10;
 
 /// When blocks were seen first, and how long after that frames about them arrived.
 #[derive(Debug, Default)]
-pub(super) struct Arrivals(Mutex<Seen>);
+pub(super) struct BlockArrivals(Mutex<ArrivalTimes>);
 
 #[derive(Debug, Default)]
-struct Seen {
-    /// The first block of the load. Those before it reach a subscriber when it connects.
-    first: Option<u64>,
-    blocks: BTreeMap<u64, Instant>,
-    delays: Latencies,
+struct ArrivalTimes {
+    /// The height of the load's first block. Earlier blocks are not measured, because a subscriber
+    /// receives them when it connects.
+    first_height: Option<u64>,
+    first_seen_by_height: BTreeMap<u64, Instant>,
+    frame_delays: Latencies,
 }
 
-impl Seen {
-    /// Records that a block is there; returns when that was seen first.
-    fn block(&mut self, height: u64, now: Instant) -> Instant {
-        if let Some((oldest, at)) = self.blocks.first_key_value()
+impl ArrivalTimes {
+    /// Records that a block was seen, and returns when it was first seen. For a block older than
+    /// all that are kept, returns the time of the oldest kept block.
+    fn record_block(&mut self, height: u64, now: Instant) -> Instant {
+        if let Some((oldest, first_seen_at)) = self.first_seen_by_height.first_key_value()
             && height < *oldest
         {
-            return *at;
+            return *first_seen_at;
         }
-        let at = *self.blocks.entry(height).or_insert(now);
-        if self.blocks.len() > KEPT_BLOCKS {
-            self.blocks.pop_first();
+
+        let first_seen_at = *self.first_seen_by_height.entry(height).or_insert(now);
+        if self.first_seen_by_height.len() > KEPT_BLOCKS {
+            self.first_seen_by_height.pop_first();
         }
-        at
+        first_seen_at
     }
 }
 
-impl Arrivals {
+impl BlockArrivals {
     /// Measures delays from the block at this height on.
-    pub(super) fn start_at(&self, first: u64) {
+    pub(super) fn start_at(&self, first_height: u64) {
         let mut seen = self.0.lock();
-        seen.first = Some(first);
+        seen.first_height = Some(first_height);
     }
 
     /// Records that a node shows the block at `height`.
-    pub(super) fn block(&self, height: u64) {
+    pub(super) fn record_block(&self, height: u64) {
         let mut seen = self.0.lock();
-        seen.block(height, Instant::now());
+        seen.record_block(height, Instant::now());
     }
 
     /// Records that a subscriber received a frame about the block at `height`.
-    fn frame(&self, height: u64) {
+    fn record_frame(&self, height: u64) {
         let mut seen = self.0.lock();
-        if seen.first.is_some_and(|first| height >= first) {
+        if seen
+            .first_height
+            .is_some_and(|first_height| height >= first_height)
+        {
             let now = Instant::now();
-            let delay = now - seen.block(height, now);
-            seen.delays.record(delay);
+            let delay = now - seen.record_block(height, now);
+            seen.frame_delays.record(delay);
         }
     }
 
     fn percentiles(&self) -> Option<Percentiles> {
         let seen = self.0.lock();
-        seen.delays.percentiles()
+        seen.frame_delays.percentiles()
     }
 }
 
@@ -116,20 +124,21 @@ impl Arrivals {
 pub struct SubscriberReport {
     /// Connections, each with subscriptions to all logs and to new heads.
     pub connections: usize,
-    /// Notifications that all have received.
+    /// Notifications received, summed over all subscribers.
     pub frames: u64,
-    /// Heads and logs that were not received, those excepted that came after a connection was cut.
+    /// Heads and logs that were not received, not counting those after a connection was cut.
     pub missing: u64,
     /// Heads and logs that were received again, or after a later one.
     pub duplicates: u64,
     /// Connections that ended during the run, by reason.
     pub cut: BTreeMap<String, usize>,
-    /// From the moment a block was seen first, by any client of the bench, until a frame about it arrived, milliseconds.
+    /// From the moment any client of the bench first saw a block until a frame about that block
+    /// arrived, milliseconds.
     pub delay_ms: Option<Percentiles>,
 }
 
 impl SubscriberReport {
-    /// Whether each subscriber has received everything once.
+    /// Returns whether each subscriber has received everything once.
     pub fn is_clean(&self) -> bool {
         self.missing == 0 && self.duplicates == 0 && self.cut.is_empty()
     }
@@ -146,43 +155,46 @@ impl SubscriberReport {
 
 /// Connected subscribers.
 pub(super) struct Subscribers {
-    after: u64,
+    start_after_height: u64,
     tasks: JoinSet<(Tally, Option<RpcError>)>,
-    /// The block with which they end; 0 ends them at once.
-    end: watch::Sender<u64>,
+    /// The height at which the subscribers stop. Sending 0 stops them at once.
+    end_height: watch::Sender<u64>,
 }
 
 impl Subscribers {
     /// Connects `count` subscribers, in turn to each node.
     ///
     /// # Errors
-    /// When one cannot connect or subscribe.
+    /// When a subscriber cannot connect or subscribe.
     pub(super) async fn connect(
         nodes: &[Endpoint],
         count: usize,
         node: &JsonRpc,
-        arrivals: &Arc<Arrivals>,
+        arrivals: &Arc<BlockArrivals>,
     ) -> anyhow::Result<Self> {
         ensure!(
             count <= MAX_SUBSCRIBERS,
             Usage(format!("--subscribers {count}: at most {MAX_SUBSCRIBERS}"))
         );
-        raise_open_files();
-        let (end, _) = watch::channel(u64::MAX);
-        let mut tasks = JoinSet::new();
+        raise_open_file_limit();
+
         let BlockSummary {
             number,
             hash,
             parent,
             ..
         } = node.latest_block().await?;
-        // Other nodes may not have the newest block yet.
+        // Start after the parent, because other nodes may not have the newest block yet.
         let (after, hash) = match number {
             0 => (number, hash),
             _ => (number - 1, parent),
         };
-        let connections = (0..count).map(|place| open(nodes[place % nodes.len()].clone(), hash));
-        let mut connections = futures::stream::iter(connections).buffer_unordered(OPENING);
+
+        let (end, _) = watch::channel(u64::MAX);
+        let mut tasks = JoinSet::new();
+        let connections = (0..count).map(|index| open(nodes[index % nodes.len()].clone(), hash));
+        let mut connections =
+            futures::stream::iter(connections).buffer_unordered(MAX_CONCURRENT_CONNECTS);
         while let Some(connection) = connections.next().await {
             let (socket, url) = connection?;
             tasks.spawn(receive(
@@ -193,42 +205,56 @@ impl Subscribers {
                 end.subscribe(),
             ));
         }
-        Ok(Self { after, tasks, end })
+        Ok(Self {
+            start_after_height: after,
+            tasks,
+            end_height: end,
+        })
     }
 
-    /// Lets each receive everything up to the head, disconnects them, and reports.
+    /// Lets each subscriber catch up with the head, disconnects them all, and returns the report.
     ///
     /// # Errors
     /// When the node cannot be asked for its blocks.
     pub(super) async fn finish(
         mut self,
         node: &JsonRpc,
-        arrivals: &Arrivals,
+        arrivals: &BlockArrivals,
     ) -> anyhow::Result<SubscriberReport> {
         let end = node.block_number().await?;
-        self.end.send_replace(end);
+        self.end_height.send_replace(end);
+
+        // Wait for the subscribers to reach `end`, and stop any that have not by the timeout.
         let mut subscribers = Vec::with_capacity(self.tasks.len());
-        let late = sleep(CATCH_UP_TIMEOUT);
-        tokio::pin!(late);
-        let mut is_late = false;
+        let catch_up_timer = sleep(CATCH_UP_TIMEOUT);
+        tokio::pin!(catch_up_timer);
+        let mut has_timed_out = false;
         loop {
             tokio::select! {
                 ended = self.tasks.join_next() => match ended {
                     Some(ended) => subscribers.push(ended.context("a subscriber exited early")?),
                     None => break,
                 },
-                () = &mut late, if !is_late => {
-                    is_late = true;
-                    self.end.send_replace(0);
+                () = &mut catch_up_timer, if !has_timed_out => {
+                    has_timed_out = true;
+                    self.end_height.send_replace(0);
                 }
             }
         }
-        // A subscriber of another node may have received a block more.
-        let heads = subscribers.iter().map(|(tally, _)| tally.head);
-        let newest = heads.max().unwrap_or(end).max(end);
-        let logs = count_logs(node, self.after, newest).await?;
-        let (mut cut, mut missing) = (Failures::default(), 0);
+
+        // A subscriber of another node may already have received a block above `end`.
+        let highest_head = subscribers
+            .iter()
+            .map(|(tally, _)| tally.head)
+            .max()
+            .unwrap_or(end)
+            .max(end);
+        let logs = count_logs(node, self.start_after_height, highest_head).await?;
+
+        let mut cut = FailureCounts::default();
+        let mut missing = 0;
         for (tally, reason) in &subscribers {
+            // A subscriber that was cut off is checked only up to the last head that it received.
             let end = match reason {
                 Some(reason) => {
                     cut.add(reason);
@@ -238,6 +264,7 @@ impl Subscribers {
             };
             missing += tally.missing(end, &logs);
         }
+
         Ok(SubscriberReport {
             connections: subscribers.len(),
             frames: subscribers.iter().map(|(tally, _)| tally.frames).sum(),
@@ -249,21 +276,24 @@ impl Subscribers {
     }
 }
 
-/// Returns the number of logs in the first blocks after `after`, for each number of blocks up to `end`.
+/// Returns cumulative log counts for the blocks up to `end`: element `n` is the number of logs in
+/// the first `n` blocks above the height `after`.
 async fn count_logs(node: &JsonRpc, after: u64, end: u64) -> anyhow::Result<Vec<u64>> {
     let reached = async {
         while node.block_number().await? < end {
-            sleep(HEAD_POLL).await;
+            sleep(HEAD_POLL_INTERVAL).await;
         }
         Ok::<_, RpcError>(())
     };
     let reached = timeout(CATCH_UP_TIMEOUT, reached).await;
     reached.with_context(|| format!("{} does not reach block {end}", node.name()))??;
+
     let range =
         |height: u64| json!([{ "fromBlock": U64::from(height), "toBlock": U64::from(height) }]);
     let ranges: Vec<Value> = (after + 1..=end).map(range).collect();
-    let (mut counts, mut sum) = (vec![0], 0);
-    for ranges in ranges.chunks(BATCH) {
+    let mut counts = vec![0];
+    let mut sum = 0;
+    for ranges in ranges.chunks(BLOCKS_PER_LOG_REQUEST) {
         for logs in node.batch("eth_getLogs", ranges).await? {
             sum += logs?.as_array().map_or(0, Vec::len) as u64;
             counts.push(sum);
@@ -277,12 +307,13 @@ async fn open(node: Endpoint, after: B256) -> anyhow::Result<(Socket, String)> {
     let opened = async {
         let mut socket = connect(&node).await?;
         let after = json!({ "blockHash": after });
-        // In one message, so that the logs of each block come before its head.
+        // Subscribe to both in one message, so that the logs of each block come before its head.
         let calls = json!([
             { "jsonrpc": "2.0", "id": 1, "method": "eth_subscribe", "params": ["logs", {}, after] },
             { "jsonrpc": "2.0", "id": 2, "method": "eth_subscribe", "params": ["newHeads", after] },
         ]);
         socket.send(Message::text(calls.to_string())).await?;
+
         let answer = socket.next().await.context("the connection closed")??;
         let answer: Value = serde_json::from_str(answer.to_text()?)?;
         let answers = answer
@@ -293,6 +324,7 @@ async fn open(node: Endpoint, after: B256) -> anyhow::Result<(Socket, String)> {
             None => anyhow::Ok(socket),
         }
     };
+
     let opened = timeout(CALL_TIMEOUT, opened).await;
     let opened = opened.context("request timed out").flatten();
     let socket =
@@ -300,15 +332,16 @@ async fn open(node: Endpoint, after: B256) -> anyhow::Result<(Socket, String)> {
     Ok((socket, url_secrets::shown(&node.url)))
 }
 
-/// Receives notifications until the head at which it ends. Returns why the connection ended if it did before that.
+/// Receives notifications until the head at height `end` has arrived. Returns the tally and, if the
+/// connection ended earlier, the reason.
 async fn receive(
     mut socket: Socket,
     url: String,
     mut tally: Tally,
-    arrivals: Arc<Arrivals>,
+    arrivals: Arc<BlockArrivals>,
     mut end: watch::Receiver<u64>,
 ) -> (Tally, Option<RpcError>) {
-    let broken = |why: String| RpcError::Unreachable {
+    let connection_error = |why: String| RpcError::Unreachable {
         url: url.clone(),
         why,
         is_silent: false,
@@ -324,7 +357,7 @@ async fn receive(
             Some(Ok(Message::Text(text))) => match serde_json::from_str::<Notification>(&text) {
                 Ok(notification) => {
                     let event = notification.params.result;
-                    arrivals.frame(event.height());
+                    arrivals.record_frame(event.height());
                     tally.add(event);
                     continue;
                 }
@@ -335,8 +368,10 @@ async fn receive(
             }
             // The library answers pings itself.
             Some(Ok(Message::Ping(_) | Message::Pong(_))) => continue,
-            Some(Ok(_)) | None => broken("the connection closed without a reason".to_owned()),
-            Some(Err(error)) => broken(error.to_string()),
+            Some(Ok(_)) | None => {
+                connection_error("the connection closed without a reason".to_owned())
+            }
+            Some(Err(error)) => connection_error(error.to_string()),
         };
         return (tally, Some(reason));
     }

@@ -12,15 +12,16 @@ use axolotl_client::{
 use axolotl_service::user_file;
 use serde_json::json;
 
-/// Most transactions of one payer in the pool at a time. With all development accounts, 160 of the largest (16 KiB of
-/// JSON) stay below the 5 MiB that a node reads in one request.
-const WINDOW: usize = 16;
-/// The same for plain transfers, which are small: 640 fit into one batch and into one block of the default gas limit.
-const TRANSFER_WINDOW: usize = 64;
+/// Most transactions of one payer in the pool at a time. With all ten development accounts, 160 of
+/// the largest transactions (16 KiB of JSON) stay below the 5 MiB that a node reads in one request.
+const WINDOW_PER_PAYER: usize = 16;
+/// The window for plain transfers, which are small: 640 fit into one batch, and into one block of
+/// the default gas limit.
+const TRANSFER_WINDOW_PER_PAYER: usize = 64;
 /// Timeout for the receipts of one window.
 const WINDOW_TIMEOUT: Duration = Duration::from_secs(60);
 /// Interval at which receipts are asked for.
-const RECEIPT_POLL: Duration = Duration::from_millis(10);
+const RECEIPT_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Factor by which the base fee may rise during a run.
 const BASE_FEE_HEADROOM: u128 = 20;
 /// Most of the fee that goes to the builder, wei per gas.
@@ -31,7 +32,7 @@ const MAX_TIP: u128 = 1_000_000_000;
 pub(super) struct Action {
     /// The account that is paid or called, or the creation of a contract.
     pub(super) to: TxKind,
-    /// Wei.
+    /// The amount transferred, in wei.
     pub(super) value: U256,
     /// Call data, or creation code.
     pub(super) input: Bytes,
@@ -40,7 +41,7 @@ pub(super) struct Action {
 }
 
 impl Action {
-    /// Returns a transfer of so many wei.
+    /// Returns a transfer of `value` wei.
     pub(super) fn transfer(to: Address, value: U256) -> Self {
         Self {
             to: TxKind::Call(to),
@@ -70,12 +71,12 @@ impl Action {
         }
     }
 
-    /// Returns the most that it can cost, wei.
+    /// Returns the most that the transaction can cost, in wei.
     pub(super) fn max_cost(&self, fees: Fees) -> U256 {
         U256::from(self.gas) * U256::from(fees.max_fee) + self.value
     }
 
-    /// Returns the transaction of this account.
+    /// Signs the action as a transaction from `account`.
     pub(super) fn sign(self, account: &Account, chain_id: u64, nonce: u64, fees: Fees) -> Signed {
         account.sign(TxEip1559 {
             chain_id,
@@ -124,7 +125,8 @@ fn accounts(key_file: Option<&Path>) -> anyhow::Result<Vec<Account>> {
 }
 
 impl Treasury {
-    /// Reads what the development accounts have, or the account whose key is in `key_file`.
+    /// Reads the nonces and balances of the development accounts, or of the account whose key is in
+    /// `key_file`.
     ///
     /// # Errors
     /// When the file holds no key, or the node does not answer.
@@ -143,6 +145,7 @@ impl Treasury {
             });
         }
         payers.sort_by_key(|payer| std::cmp::Reverse(payer.balance));
+
         Ok(Self {
             node: node.clone(),
             chain_id,
@@ -154,27 +157,32 @@ impl Treasury {
         })
     }
 
-    /// Sends all of these, a window at a time from each payer, and waits until they are final. Returns for each the
-    /// address of the contract that it makes, if it makes one.
+    /// Sends `actions`, a window at a time from each payer, and waits until they are final. Returns
+    /// one address for each action, which is that of the new contract if the action creates one.
     ///
     /// # Errors
-    /// When nobody can pay for one, or one is refused, fails or is not final in time.
+    /// When no payer can afford an action, or an action is refused, fails or is not final in time.
     pub(super) async fn send(&mut self, actions: Vec<Action>) -> anyhow::Result<Vec<Address>> {
         let mut created = Vec::with_capacity(actions.len());
-        let per_payer = match actions.iter().all(|action| action.input.is_empty()) {
-            true => TRANSFER_WINDOW,
-            false => WINDOW,
+        let has_only_transfers = actions.iter().all(|action| action.input.is_empty());
+        let per_payer = if has_only_transfers {
+            TRANSFER_WINDOW_PER_PAYER
+        } else {
+            WINDOW_PER_PAYER
         };
+
         let mut waiting = actions.into_iter().peekable();
         while let Some(next) = waiting.peek() {
             let cost = next.max_cost(self.fees);
             let mut window = Vec::new();
             for payer in &mut self.payers {
                 for _ in 0..per_payer {
-                    let affordable = |action: &Action| action.max_cost(self.fees) <= payer.balance;
-                    let Some(action) = waiting.next_if(affordable) else {
+                    let is_affordable =
+                        |action: &Action| action.max_cost(self.fees) <= payer.balance;
+                    let Some(action) = waiting.next_if(is_affordable) else {
                         break;
                     };
+
                     let from = payer.account.address();
                     payer.balance -= action.max_cost(self.fees);
                     created.push(from.create(payer.nonce));
@@ -183,6 +191,7 @@ impl Treasury {
                     payer.nonce += 1;
                 }
             }
+
             ensure!(
                 !window.is_empty(),
                 "no account has the {cost} wei that one sender or contract of this run needs: use a chain with the \
@@ -196,6 +205,7 @@ impl Treasury {
     }
 }
 
+/// Sends a window of transactions in one batch, and waits until each has a successful receipt.
 async fn send_and_wait(node: &JsonRpc, window: &[(Address, Signed)]) -> anyhow::Result<()> {
     let raw: Vec<_> = window
         .iter()
@@ -208,21 +218,24 @@ async fn send_and_wait(node: &JsonRpc, window: &[(Address, Signed)]) -> anyhow::
         }
         answer?;
     }
+
     let mut hashes: Vec<B256> = window.iter().map(|(_, signed)| signed.hash).collect();
     let deadline = tokio::time::Instant::now() + WINDOW_TIMEOUT;
     loop {
         let receipts = node.receipts(&hashes).await?;
-        let failed =
+        let has_failed =
             |receipt: &Option<ReceiptSummary>| receipt.as_ref().is_some_and(|r| !r.success);
-        if let Some(place) = receipts.iter().position(failed) {
-            bail!("transaction {} failed in its block", hashes[place]);
+        if let Some(index) = receipts.iter().position(has_failed) {
+            bail!("transaction {} failed in its block", hashes[index]);
         }
-        // A receipt may have hundreds of logs: each is fetched once.
+
+        // Ask again only for the missing receipts, because a receipt may have hundreds of logs.
         let mut receipts = receipts.iter();
         hashes.retain(|_| receipts.next().is_none_or(Option::is_none));
         if hashes.is_empty() {
             return Ok(());
         }
+
         ensure!(
             tokio::time::Instant::now() < deadline,
             "{} of {} transactions have no receipt after {} s; is the chain producing blocks? See `axolotl status`",
@@ -230,6 +243,6 @@ async fn send_and_wait(node: &JsonRpc, window: &[(Address, Signed)]) -> anyhow::
             window.len(),
             WINDOW_TIMEOUT.as_secs()
         );
-        tokio::time::sleep(RECEIPT_POLL).await;
+        tokio::time::sleep(RECEIPT_POLL_INTERVAL).await;
     }
 }

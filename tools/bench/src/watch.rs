@@ -1,4 +1,4 @@
-//! Follows the chain during a run, and finds out afterwards what became of each accepted transaction.
+//! Follows the chain during a run, and afterwards finds out what became of accepted transactions.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -9,94 +9,107 @@ use serde::Serialize;
 use serde_json::json;
 use tokio::{sync::watch, time::Instant};
 
-use super::{book::Failures, load::Load, subscribers::Arrivals};
+use super::{book::FailureCounts, load::Load, subscribers::BlockArrivals};
 
 /// Receipts that are fetched and checked, at most.
-const RECEIPT_SAMPLES: usize = 200;
+const MAX_RECEIPT_SAMPLES: usize = 200;
 /// Calls per request.
-const BATCH: usize = 50;
-/// Most blocks in one request. A busy machine decides fifty blocks in a second, and answers fewer requests that come one after
-/// the other: without this the delay of the bench itself would grow, and be taken for that of the chain.
-const MAX_BLOCKS: u64 = 32;
+const CALLS_PER_REQUEST: usize = 50;
+/// Most blocks in one request. A busy machine decides fifty blocks per second, but answers fewer
+/// sequential requests. With one block per request, the bench would fall ever further behind, and
+/// its delay would be mistaken for the chain's latency.
+const MAX_BLOCKS_PER_REQUEST: u64 = 32;
 /// Most time for which a node may be behind the one that was followed.
-const BEHIND: Duration = Duration::from_secs(2);
+const MAX_NODE_LAG: Duration = Duration::from_secs(2);
 /// Pause before a node that does not answer is asked again.
-const RETRY: Duration = Duration::from_millis(50);
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The blocks of the run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Blocks {
+pub(super) struct BlockStats {
     /// Blocks seen.
     pub(super) count: usize,
-    /// Most transactions of the run in one.
-    pub(super) transactions_max: usize,
-    /// Transactions in them, of any sender.
+    /// Most transactions of the run in one block.
+    pub(super) max_run_transactions_per_block: usize,
+    /// Transactions in these blocks, from any sender.
     transactions: usize,
-    /// Gas that those used.
-    gas: u64,
+    /// Gas used by these blocks.
+    total_gas_used: u64,
 }
 
-impl Blocks {
+impl BlockStats {
     /// Returns the mean gas of a transaction.
     pub(super) fn gas_per_transaction(&self) -> f64 {
-        self.gas as f64 / self.transactions.max(1) as f64
+        self.total_gas_used as f64 / self.transactions.max(1) as f64
     }
 }
 
-/// Returns genesis and epoch of the chain, for the marks of its heads. Of a node of another kind they are zeros: such a
-/// mark makes nobody wait.
-async fn chain_of(node: &JsonRpc) -> (Hash, Epoch) {
-    let status = node.get::<NodeSelfStatus>("axolotl_status", json!([]));
-    let status = status.await.ok();
-    let chain = status.and_then(|status| Some((status.genesis_hash?, status.epoch)));
-    chain.unwrap_or((Hash([0; 32]), Epoch(0)))
+/// Returns the genesis hash and epoch that a [`HeadMark`] needs to make a node wait for a block.
+/// Returns zeros if the node is not an Axolotl node; no node waits for such a mark.
+async fn genesis_and_epoch(node: &JsonRpc) -> (Hash, Epoch) {
+    node.get::<NodeSelfStatus>("axolotl_status", json!([]))
+        .await
+        .ok()
+        .and_then(|status| Some((status.genesis_hash?, status.epoch)))
+        .unwrap_or((Hash([0; 32]), Epoch(0)))
 }
 
-/// Records every block from `next` on until it is stopped.
+/// Records every block from `next_height` on, until `stop` is set.
 pub(super) async fn follow(
     node: JsonRpc,
     load: Arc<Load>,
-    arrivals: Arc<Arrivals>,
-    mut next: u64,
-    poll: Duration,
+    arrivals: Arc<BlockArrivals>,
+    mut next_height: u64,
+    poll_interval: Duration,
     mut stop: watch::Receiver<bool>,
-) -> Blocks {
-    let mut blocks = Blocks::default();
-    // Once another epoch governs, nodes answer at once, whether they have the block or not.
-    let (genesis, epoch) = chain_of(&node).await;
-    // More than one while each request finds all that it asks for.
-    let mut wanted = 1;
+) -> BlockStats {
+    let mut blocks = BlockStats::default();
+    // The epoch is read only once. After it changes, nodes answer at once instead of waiting for
+    // the requested block.
+    let (genesis, epoch) = genesis_and_epoch(&node).await;
+
+    // The number of blocks to request. It doubles as long as each request gets all its blocks.
+    let mut blocks_to_request = 1;
     loop {
-        let found = match wanted {
+        let found = match blocks_to_request {
             1 => {
-                let head = HeadMark::new(&genesis, epoch, Height(next));
+                let head = HeadMark::new(&genesis, epoch, Height(next_height));
                 let block = node.next_block(head).await;
                 block.map(|block| block.into_iter().collect())
             }
-            _ => node.blocks(next, wanted).await,
+            _ => node.blocks(next_height, blocks_to_request).await,
         };
         let pause = match &found {
             Ok(found) if !found.is_empty() => Duration::ZERO,
-            Ok(_) | Err(RpcError::Refused { .. }) => poll,
-            Err(_) => RETRY,
+            Ok(_) | Err(RpcError::Refused { .. }) => poll_interval,
+            Err(_) => RETRY_INTERVAL,
         };
+
         let found = found.unwrap_or_default();
-        wanted = match found.len() as u64 == wanted {
-            true => (2 * wanted).min(MAX_BLOCKS),
-            false => 1,
+        let may_be_behind = found.len() as u64 == blocks_to_request;
+        blocks_to_request = if may_be_behind {
+            (2 * blocks_to_request).min(MAX_BLOCKS_PER_REQUEST)
+        } else {
+            1
         };
+
         for block in found {
-            arrivals.block(next);
-            let transactions = block.transactions.iter();
-            let indices = transactions.filter_map(|hash| load.plan.by_hash.get(hash).copied());
-            let indices: Vec<usize> = indices.collect();
+            arrivals.record_block(next_height);
+            let indices: Vec<usize> = block
+                .transactions
+                .iter()
+                .filter_map(|hash| load.plan.index_by_hash.get(hash).copied())
+                .collect();
             load.include(&indices);
+
             blocks.count += 1;
             blocks.transactions += block.transactions.len();
-            blocks.gas = blocks.gas.saturating_add(block.gas_used);
-            blocks.transactions_max = blocks.transactions_max.max(indices.len());
-            next += 1;
+            blocks.total_gas_used = blocks.total_gas_used.saturating_add(block.gas_used);
+            blocks.max_run_transactions_per_block =
+                blocks.max_run_transactions_per_block.max(indices.len());
+            next_height += 1;
         }
+
         tokio::select! {
             _ = stop.wait_for(|stopped| *stopped) => return blocks,
             () = tokio::time::sleep(pause) => {}
@@ -106,7 +119,7 @@ pub(super) async fn follow(
 
 /// Results of the receipts that were checked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Receipts {
+pub(super) struct ReceiptCheck {
     /// Receipts that were checked.
     pub(super) checked: usize,
     /// Receipts that were missing, or of a transaction that failed.
@@ -114,41 +127,43 @@ pub(super) struct Receipts {
 }
 
 /// Fetches an even sample of the final transactions' receipts, in turn from each node.
-pub(super) async fn check_receipts(nodes: &[JsonRpc], load: &Load) -> Receipts {
-    let finals = load.book().final_ones();
-    let step = finals.len().div_ceil(RECEIPT_SAMPLES).max(1);
+pub(super) async fn check_receipts(nodes: &[JsonRpc], load: &Load) -> ReceiptCheck {
+    let final_indices = load.book().final_indices();
+    let step = final_indices.len().div_ceil(MAX_RECEIPT_SAMPLES).max(1);
     let hash = |index: &usize| load.plan.transactions[*index].hash;
-    let sample: Vec<B256> = finals.iter().step_by(step).map(hash).collect();
-    let mut receipts = Receipts::default();
-    for (hashes, node) in sample.chunks(BATCH).zip(nodes.iter().cycle()) {
+    let sample: Vec<B256> = final_indices.iter().step_by(step).map(hash).collect();
+
+    let mut receipts = ReceiptCheck::default();
+    for (hashes, node) in sample.chunks(CALLS_PER_REQUEST).zip(nodes.iter().cycle()) {
         receipts.checked += hashes.len();
         receipts.bad += bad_receipts(node, hashes).await;
     }
     receipts
 }
 
-/// Returns how many of these receipts a node lacks, or has of a transaction that failed. It may be some blocks behind the one
-/// that was followed, and gets a while for them.
+/// Returns how many of these receipts a node lacks or reports as failed. Retries for a while,
+/// because this node may be a few blocks behind the node that the bench followed.
 async fn bad_receipts(node: &JsonRpc, hashes: &[B256]) -> usize {
-    let deadline = Instant::now() + BEHIND;
+    let deadline = Instant::now() + MAX_NODE_LAG;
     loop {
         let found = node.receipts(hashes).await.unwrap_or_default();
         let bad = hashes.len() - found.iter().flatten().filter(|r| r.success).count();
         if bad == 0 || Instant::now() >= deadline {
             return bad;
         }
-        tokio::time::sleep(RETRY).await;
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }
 
 /// What became of the accepted transactions that were not final when the run ended.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Unfinished {
-    /// Still in the pool of their node.
+    /// Transactions that are still in their node's pool.
     pub pending: usize,
-    /// Dropped by it, by the reason for which it refuses them now; `accepted_again` when it accepts them.
+    /// Transactions that their node dropped, by the reason that it gives when they are resent. The
+    /// reason is `accepted_again` if the node accepts them.
     pub dropped: BTreeMap<String, usize>,
-    /// The node does not answer.
+    /// Transactions whose node does not answer.
     pub unknown: usize,
 }
 
@@ -159,16 +174,19 @@ impl Unfinished {
     }
 }
 
-/// Asks the nodes what became of accepted transactions that were seen in no block. Those that are in one after all are
-/// recorded as final.
+/// Asks the nodes what became of accepted transactions that were not seen in a block. Transactions
+/// that turn out to be in a block are recorded as final.
 pub(super) async fn trace(nodes: &[JsonRpc], load: &Load) -> Unfinished {
-    let (mut unfinished, mut dropped) = (Unfinished::default(), Failures::default());
+    let mut unfinished = Unfinished::default();
+    let mut dropped = FailureCounts::default();
     let mut accepted_again = 0;
+
     let open = load.book().unfinished();
     for (number, indices) in load.by_node(open) {
-        // They were sent to this node: its pool has dropped what it no longer knows.
+        // Ask the node that accepted the transactions. If that node does not know a transaction,
+        // its pool has dropped it.
         let node = &nodes[number];
-        for indices in indices.chunks(BATCH) {
+        for indices in indices.chunks(CALLS_PER_REQUEST) {
             let hash = |index: &usize| json!([load.plan.transactions[*index].hash]);
             let hashes: Vec<_> = indices.iter().map(hash).collect();
             let Ok(answers) = node.batch("eth_getTransactionByHash", &hashes).await else {
@@ -180,7 +198,7 @@ pub(super) async fn trace(nodes: &[JsonRpc], load: &Load) -> Unfinished {
                     Err(_) => unfinished.unknown += 1,
                     Ok(found) if found["blockNumber"].is_string() => load.include(&[*index]),
                     Ok(found) if found.is_object() => unfinished.pending += 1,
-                    Ok(_) => match load.ask_again(*index).await {
+                    Ok(_) => match load.resend_dropped(*index).await {
                         None => accepted_again += 1,
                         Some(RpcError::Unreachable { .. }) => unfinished.unknown += 1,
                         Some(refusal) => dropped.add(&refusal),
@@ -189,6 +207,7 @@ pub(super) async fn trace(nodes: &[JsonRpc], load: &Load) -> Unfinished {
             }
         }
     }
+
     unfinished.dropped = dropped.by_reason();
     if accepted_again > 0 {
         let name = "accepted_again".to_owned();

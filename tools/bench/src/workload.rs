@@ -34,22 +34,23 @@ impl std::fmt::Display for Workload {
     }
 }
 
-/// Gas limits. `tests::every_workload_does_what_it_says` holds that they are enough, and not twice of what is used.
+/// Gas limits. `tests::every_workload_does_what_it_says_within_its_gas` checks that each limit is
+/// enough, and at most twice the gas used.
 const ERC20_GAS: u64 = 60_000;
 const SWAP_GAS: u64 = 160_000;
 const CREATE_GAS: u64 = 450_000;
 /// Gas to give one holder tokens for the first time, and to let another account move them.
 const MINT_GAS: u64 = 56_000;
-/// Holders in one transaction that gives them tokens: below the gas of one transaction (EIP-7825).
-const MINT_HOLDERS: usize = 250;
+/// Holders per mint transaction, few enough to stay below the transaction gas cap (EIP-7825).
+const HOLDERS_PER_MINT: usize = 250;
 /// Tokens of each sender, and in each reserve of a pool.
-const TOKENS: u64 = 1 << 62;
+const MINTED_TOKENS: u64 = 1 << 62;
 /// Tokens of one swap: the price stays about the same over millions of them.
-const SWAPPED: u64 = 1 << 20;
+const TOKENS_PER_SWAP: u64 = 1 << 20;
 
 /// A workload on a chain that has its contracts.
 #[derive(Clone, Debug)]
-pub(super) enum Scene {
+pub(super) enum DeployedWorkload {
     Transfer,
     TransferRandom {
         recipients: usize,
@@ -78,20 +79,22 @@ fn holder(number: usize) -> Address {
 
 /// Returns the calls that give tokens to each of these accounts.
 fn mint(token: Address, holders: &[Address], spender: Address) -> Vec<Action> {
-    let chunks = holders.chunks(MINT_HOLDERS).map(|holders| {
-        let input = contracts::mint(holders, U256::from(TOKENS), spender);
-        Action::call(token, input, MINT_GAS * (1 + holders.len() as u64))
-    });
-    chunks.collect()
+    holders
+        .chunks(HOLDERS_PER_MINT)
+        .map(|holders| {
+            let input = contracts::mint(holders, U256::from(MINTED_TOKENS), spender);
+            Action::call(token, input, MINT_GAS * (1 + holders.len() as u64))
+        })
+        .collect()
 }
 
-impl Scene {
-    /// Creates the contracts of a workload, and gives tokens to `holders` accounts. `send` performs actions, and returns
-    /// the address of the contract that each makes.
+impl DeployedWorkload {
+    /// Creates the contracts of a workload, and gives tokens to `holders` accounts. `send` performs
+    /// actions, and returns the address of the contract that each action creates.
     ///
     /// # Errors
     /// Those of `send`.
-    pub(super) async fn set(
+    pub(super) async fn deploy(
         workload: Workload,
         holders: usize,
         mut send: impl AsyncFnMut(Vec<Action>) -> anyhow::Result<Vec<Address>>,
@@ -119,11 +122,17 @@ impl Scene {
                 let create = |code| Action::create(code, 2 * CREATE_GAS);
                 let tokens = vec![create_token(), create_token(), create_token()];
                 let tokens = send(tokens).await?;
-                let pairs = tokens.windows(2);
-                let pools = pairs.map(|pair| create(contracts::pool(pair[0], pair[1])));
+
+                // The router swaps token 0 for token 1 in the first pool, and token 1 for token 2
+                // in the second.
+                let pools = tokens
+                    .windows(2)
+                    .map(|pair| create(contracts::pool(pair[0], pair[1])));
                 let pools = send(pools.collect()).await?;
                 let router = create(contracts::router(tokens[0], pools[0], pools[1]));
                 let router = send(vec![router]).await?[0];
+
+                // Give each pool reserves of both its tokens.
                 let reserves = [
                     (tokens[0], &pools[..1]),
                     (tokens[1], &pools[..]),
@@ -134,6 +143,7 @@ impl Scene {
                 let sync =
                     |pool: &Address| Action::call(*pool, contracts::call("sync()", []), SWAP_GAS);
                 send(pools.iter().map(sync).collect()).await?;
+
                 Self::Swap {
                     token: tokens[0],
                     router,
@@ -142,8 +152,8 @@ impl Scene {
         })
     }
 
-    /// Returns what gives the senders of a run the tokens that they will pay with.
-    pub(super) fn equipment(&self, senders: &[Address]) -> Vec<Action> {
+    /// Returns the actions that give a run's senders the tokens that they will pay with.
+    pub(super) fn sender_setup_actions(&self, senders: &[Address]) -> Vec<Action> {
         let (token, spender) = match self {
             Self::Transfer | Self::TransferRandom { .. } | Self::Create { .. } => {
                 return Vec::new();
@@ -171,8 +181,9 @@ impl Scene {
                 Action::call(*token, input, ERC20_GAS)
             }
             Self::Swap { router, .. } => {
-                let (amount, least) = (U256::from(SWAPPED), U256::ONE);
-                let arguments = [amount.into(), least.into()];
+                let amount_in = U256::from(TOKENS_PER_SWAP);
+                let min_amount_out = U256::ONE;
+                let arguments = [amount_in.into(), min_amount_out.into()];
                 let input = contracts::call("swap(uint256,uint256)", arguments);
                 Action::call(*router, input, SWAP_GAS)
             }

@@ -1,4 +1,4 @@
-//! Accounts that programs use, and transfers signed by them.
+//! Accounts whose secret keys are in memory, and the signing of their transactions.
 
 use alloy_consensus::{
     SignableTransaction, TxEip1559, TxEnvelope, crypto::secp256k1::sign_message,
@@ -9,8 +9,8 @@ use alloy_signer_local::PrivateKeySigner;
 use zeroize::Zeroizing;
 
 /// Secret keys of the ten accounts of the mnemonic "test test … junk", in the order of
-/// [`axolotl_common::genesis::DEV_ACCOUNTS`]. They are published in every Ethereum tutorial: a chain of value
-/// that has them in its genesis gives that value away.
+/// [`axolotl_common::genesis::DEV_ACCOUNTS`]. Every Ethereum tutorial publishes these keys, so
+/// anybody can spend what a genesis gives to their accounts.
 pub const DEV_SECRETS: [[u8; 32]; 10] = [
     hex!("ac0974bec39a17e36ba4a6b4d238ff944bacb478cbed5efcae784d7bf4f2ff80"),
     hex!("59c6995e998f97a5a0044966f0945389dc9e86dae88c7a8412f4603b6b78690d"),
@@ -31,12 +31,12 @@ pub const TRANSFER_GAS: u64 = 21_000;
 #[derive(Clone, Debug)]
 pub struct Account(PrivateKeySigner);
 
-/// What a transaction pays for gas, wei per gas.
+/// The EIP-1559 fee limits of a transaction, in wei per gas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fees {
-    /// Most that the transaction pays in all.
+    /// The highest total of base fee and tip (`maxFeePerGas`).
     pub max_fee: u128,
-    /// Most of that which goes to the builder.
+    /// The highest payment to the block's builder (`maxPriorityFeePerGas`), part of `max_fee`.
     pub tip: u128,
 }
 
@@ -50,7 +50,7 @@ pub struct Signed {
 }
 
 impl Account {
-    /// Returns the account of a secret key; `None` for the few values that are no secp256k1 key.
+    /// Returns the account of a secret key, or `None` if the bytes are not a valid secp256k1 key.
     pub fn from_secret(secret: &[u8; 32]) -> Option<Self> {
         PrivateKeySigner::from_bytes(&B256::from(*secret))
             .ok()
@@ -68,7 +68,7 @@ impl Account {
     /// Returns a new random account.
     pub fn random() -> Self {
         loop {
-            // All values but about one in 2^127 are keys.
+            // Only about one value in 2^127 is not a valid key.
             if let Some(account) = Self::from_secret(&axolotl_common::crypto::random_bytes()) {
                 return account;
             }
@@ -113,9 +113,11 @@ impl Account {
         T: SignableTransaction<Signature>,
         TxEnvelope: From<alloy_consensus::Signed<T>>,
     {
-        // libsecp256k1 rather than the signer's own arithmetic: the bench signs millions.
+        // Sign with libsecp256k1, which is faster than the signer's own implementation: the
+        // benchmark signs millions of transactions.
         let signature = sign_message(self.0.to_bytes(), transaction.signature_hash())
             .expect("signing with a key in memory does not fail");
+
         let envelope = TxEnvelope::from(transaction.into_signed(signature));
         Signed {
             hash: *envelope.tx_hash(),

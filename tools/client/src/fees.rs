@@ -5,21 +5,20 @@ use super::{
     json_rpc::{JsonRpc, RpcError},
 };
 
-/// The base fee may double before a transaction waits: six full blocks at the steepest rise of
-/// EIP-1559.
+/// The factor by which the base fee may rise before a transaction has to wait. Doubling takes six
+/// full blocks at the steepest rise that EIP-1559 allows.
 const BASE_FEE_HEADROOM: u128 = 2;
 
 /// Returns the fees for a transaction that is sent now.
 ///
 /// # Errors
-/// When the node cannot be asked.
+/// When a call to the node fails.
 pub async fn suggest(node: &JsonRpc) -> Result<Fees, RpcError> {
     let base_fee = node.next_base_fee().await?;
     let tip = node.priority_fee().await?;
-    Ok(Fees {
-        max_fee: base_fee
-            .saturating_mul(BASE_FEE_HEADROOM)
-            .saturating_add(tip),
-        tip,
-    })
+
+    let max_fee = base_fee
+        .saturating_mul(BASE_FEE_HEADROOM)
+        .saturating_add(tip);
+    Ok(Fees { max_fee, tip })
 }

@@ -15,22 +15,25 @@ use reqwest::{
 
 use crate::{json_rpc::JsonRpc, options::not_an_address};
 
-/// Returns an HTTP client for addresses of this system, which ignores the proxy of the environment.
+/// Returns an HTTP client that trusts the system's CAs and ignores the environment's proxy.
 pub fn http_client(timeout: Duration) -> reqwest::Result<Client> {
     client_of(Trust::System, None, timeout)
 }
 
-/// As [`http_client`], with trust in these servers, which are shown the token.
+/// Returns a client like [`http_client`] that verifies servers according to `trust`, and sends
+/// `token` with each request.
 pub fn client_of(
     trust: Trust,
     token: Option<&BearerToken>,
     timeout: Duration,
 ) -> reqwest::Result<Client> {
-    authorized(trust, token.map(BearerToken::header), timeout)
+    build_client(trust, token.map(BearerToken::header), timeout)
 }
 
-/// Returns a JSON-RPC client for a user's URL. Credentials in it outrank `token`, and move into a header, so that no message
-/// quotes them.
+/// Returns a JSON-RPC client for a URL that the user gave.
+///
+/// Credentials in the URL take precedence over `token`. They are moved into a header, so that no
+/// message that quotes the URL reveals them.
 ///
 /// # Errors
 /// When the URL is invalid, or the HTTP client cannot be set up.
@@ -42,36 +45,45 @@ pub fn rpc_client(
 ) -> anyhow::Result<JsonRpc> {
     let (url, credentials) = basic_auth::split(url);
     let authorization = credentials.or(token.map(BearerToken::header));
-    JsonRpc::over(authorized(trust, authorization, timeout)?, &url)
-        .map_err(|_| not_an_address("--rpc", &url).into())
+
+    let http = build_client(trust, authorization, timeout)?;
+    JsonRpc::over(http, &url).map_err(|_| not_an_address("--rpc", &url).into())
 }
 
-fn authorized(
+fn build_client(
     trust: Trust,
     authorization: Option<HeaderValue>,
     timeout: Duration,
 ) -> reqwest::Result<Client> {
     let headers = HeaderMap::from_iter(authorization.map(|value| (AUTHORIZATION, value)));
-    let client = trusting(trust).no_proxy().default_headers(headers);
-    client.timeout(timeout).build()
+    trusting(trust)
+        .no_proxy()
+        .default_headers(headers)
+        .timeout(timeout)
+        .build()
 }
 
-/// Asks a server of this machine, by https if it has a certificate. Returns the address that was used, too.
+/// Sends a GET request to a server on this machine, over HTTP first and then over HTTPS if the
+/// server requires TLS. Returns the last URL that was tried, with the outcome.
 pub async fn ask_here(
     http: &Client,
-    at: SocketAddr,
+    address: SocketAddr,
     path: &str,
 ) -> (String, reqwest::Result<Response>) {
-    let url = format!("http://{at}{path}");
-    let plain = http.get(&url).send().await;
-    // What a port that speaks TLS answers to plain HTTP.
-    let refuses = |answer: &Response| answer.status() == StatusCode::BAD_REQUEST;
-    if !plain.as_ref().is_ok_and(refuses) {
-        return (url, plain);
+    let http_url = format!("http://{address}{path}");
+    let http_outcome = http.get(&http_url).send().await;
+
+    // A port that speaks TLS answers plain HTTP with "400 Bad Request".
+    let requires_tls = http_outcome
+        .as_ref()
+        .is_ok_and(|response| response.status() == StatusCode::BAD_REQUEST);
+    if !requires_tls {
+        return (http_url, http_outcome);
     }
-    let url = format!("https://{at}{path}");
-    let answer = http.get(&url).send().await;
-    (url, answer)
+
+    let https_url = format!("https://{address}{path}");
+    let https_outcome = http.get(&https_url).send().await;
+    (https_url, https_outcome)
 }
 
 /// Formats a failed call in one line: reqwest's own text names only the outermost cause.

@@ -1,8 +1,8 @@
-//! The JSON-RPC client of the commands and the cluster tests: alloy's, with errors that say what a person can do about
-//! them.
+//! The JSON-RPC client of the commands and the cluster tests. It wraps alloy's client, and returns
+//! errors that say what the user can do about them.
 //!
-//! Every call goes through the same two types, `Value` to `Value`: alloy's provider, generic in each, takes longer to
-//! compile than all commands together.
+//! Every call sends a `Value` and receives a `Value`. Alloy's provider is generic in both the
+//! parameters and the result, and takes longer to compile than all commands together.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use alloy_eips::BlockNumberOrTag;
 use alloy_primitives::{Address, B256, Bytes, U64, U128, U256};
 use alloy_rpc_client::{BatchRequest, RpcClient};
 use alloy_rpc_types_eth::{Block, TransactionReceipt, TransactionRequest};
-use alloy_transport::{RpcError as Fault, TransportError, TransportErrorKind};
+use alloy_transport::{RpcError as AlloyError, TransportError, TransportErrorKind};
 use alloy_transport_http::{Http, HttpTransportSettings};
 use anyhow::Context;
 use axolotl_common::{
@@ -27,17 +27,18 @@ use reqwest::header::HeaderValue;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json, value::RawValue};
 
-/// Where a node or a gateway answers.
+/// The JSON-RPC endpoint of a node or gateway.
 #[derive(Clone, Debug)]
 pub struct Endpoint {
-    /// Address.
+    /// The URL to which requests are sent.
     pub url: String,
-    /// Token that callers must show, if they must.
+    /// The bearer token, if the endpoint requires one.
     pub token: Option<BearerToken>,
 }
 
 impl Endpoint {
-    /// Returns an HTTP client for this place alone: it shows the token with each request.
+    /// Returns an HTTP client that sends the token with each request, and so must be used for this
+    /// endpoint only.
     pub fn http_client(&self, timeout: Duration) -> reqwest::Result<reqwest::Client> {
         crate::http::client_of(Trust::System, self.token.as_ref(), timeout)
     }
@@ -46,25 +47,26 @@ impl Endpoint {
 /// A client of one node. Cloning shares its connections.
 #[derive(Clone, Debug)]
 pub struct JsonRpc {
-    node: RpcClient,
+    client: RpcClient,
     url: String,
-    secrets: Secrets,
+    /// The secret parts of the URL, which are removed from responses that errors quote.
+    url_secrets: Secrets,
 }
 
 /// Why a call gave no result.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RpcError {
-    /// No answer: connection refused, timeout, not HTTP 200.
+    /// The connection was refused, the call timed out, or the HTTP status was not 200.
     #[error("{url} is unreachable: {why}")]
     Unreachable {
         /// Address of the node.
         url: String,
         /// The HTTP client's explanation.
         why: String,
-        /// Whether nothing listens at the address, or nothing answers.
+        /// Whether the connection failed or the call timed out, as opposed to a bad response.
         is_silent: bool,
     },
-    /// The node refused, with this message.
+    /// The node returned a JSON-RPC error.
     #[error("{message} (code {code})")]
     Refused {
         /// JSON-RPC error code.
@@ -97,9 +99,9 @@ pub struct BlockSummary {
     pub parent: B256,
     /// Seconds since 1970.
     pub timestamp: u64,
-    /// Base fee, wei per gas.
+    /// Base fee, in wei per gas.
     pub base_fee: u128,
-    /// Gas that its transactions used.
+    /// Gas that the block's transactions used.
     pub gas_used: u64,
     /// The header's `extraData`; see [`builder_of`].
     pub extra_data: Bytes,
@@ -120,12 +122,13 @@ pub struct ReceiptSummary {
     pub block_hash: B256,
 }
 
-/// Code of the error whose `data` is revert data.
-const REVERTED: i64 = 3;
-/// Largest response, so that one without end is an error. It is above what a node sends by default.
-const MAX_ANSWER_BYTES: usize = 256 << 20;
-/// Longest part of an unexpected answer that is shown.
-const SHOWN_ANSWER_CHARS: usize = 200;
+/// The JSON-RPC error code of a reverted execution. The error's `data` is the revert data.
+const EXECUTION_REVERTED_CODE: i64 = 3;
+/// The size limit of a response, which turns an endless response into an error. The limit is above
+/// what a node sends by default.
+const MAX_RESPONSE_BYTES: usize = 256 << 20;
+/// How much of an unexpected response an error quotes.
+const MAX_QUOTED_CHARS: usize = 200;
 
 impl JsonRpc {
     /// Returns a client of the node at `url`; no call takes longer than `timeout`.
@@ -136,7 +139,7 @@ impl JsonRpc {
         Self::over(crate::http::http_client(timeout)?, url)
     }
 
-    /// As [`Self::new`], for one that may ask for a token.
+    /// Returns a client like [`Self::new`], for an endpoint that may require a token.
     ///
     /// # Errors
     /// As [`Self::new`].
@@ -144,60 +147,69 @@ impl JsonRpc {
         Self::over(endpoint.http_client(timeout)?, &endpoint.url)
     }
 
-    /// Returns a client of the node at `url` that uses these connections.
+    /// Returns a client of the node at `url` that sends its requests through `http`.
     pub fn over(http: reqwest::Client, url: &str) -> anyhow::Result<Self> {
-        let parsed = url.parse().with_context(|| {
+        let parsed_url = url.parse().with_context(|| {
             format!(
                 "{}: not a URL; expected http://host:port",
                 url_secrets::shown(url)
             )
         })?;
-        let secrets = Secrets::of(&parsed);
-        let limit = HttpTransportSettings::new().with_max_response_size(MAX_ANSWER_BYTES);
-        let transport = Http::with_client(http, parsed).with_settings(limit);
+        let secrets = Secrets::of(&parsed_url);
+
+        let settings = HttpTransportSettings::new().with_max_response_size(MAX_RESPONSE_BYTES);
+        let transport = Http::with_client(http, parsed_url).with_settings(settings);
         let is_local = transport.guess_local();
+
         Ok(Self {
-            node: RpcClient::new(transport, is_local),
-            secrets,
+            client: RpcClient::new(transport, is_local),
+            url_secrets: secrets,
             url: url.trim_end_matches('/').to_owned(),
         })
     }
 
-    /// Returns the address of the node, without a final slash. Its path may have a key.
+    /// Returns the node's URL without a trailing slash. The path may contain a secret API key, so
+    /// use [`Self::name`] in messages.
     pub fn url(&self) -> &str {
         &self.url
     }
 
-    /// Returns the address of the node for messages.
+    /// Returns the node's URL without its secrets, for use in messages.
     pub fn name(&self) -> String {
         url_secrets::shown(&self.url)
     }
 
-    fn error(&self, method: &str, fault: TransportError) -> RpcError {
-        let (why, is_silent) = match fault {
-            Fault::ErrorResp(refusal) => {
+    /// Converts alloy's error for a call of `method` into an [`RpcError`].
+    fn convert_error(&self, method: &str, error: TransportError) -> RpcError {
+        let (why, is_silent) = match error {
+            AlloyError::ErrorResp(refusal) => {
                 return refused(refusal.code, &refusal.message, refusal.data.as_deref());
             }
-            Fault::DeserError { text, .. } => {
-                return unexpected(method, &self.secrets.quote(text.as_bytes()));
+            AlloyError::DeserError { text, .. } => {
+                return unexpected(method, &self.url_secrets.quote(text.as_bytes()));
             }
-            Fault::Transport(TransportErrorKind::Custom(cause)) => {
+            AlloyError::Transport(TransportErrorKind::Custom(cause)) => {
                 match cause.downcast_ref::<reqwest::Error>() {
-                    Some(http) if ServerFault::behind(http) == Some(ServerFault::OtherCa) => {
+                    Some(http_error)
+                        if ServerFault::behind(http_error) == Some(ServerFault::OtherCa) =>
+                    {
                         let why = "its certificate comes from a CA that is not trusted here; for a private CA, set SSL_CERT_FILE";
                         (why.to_owned(), false)
                     }
-                    Some(http) => (
-                        crate::http::cause(http),
-                        http.is_connect() || http.is_timeout(),
+                    Some(http_error) => (
+                        crate::http::cause(http_error),
+                        http_error.is_connect() || http_error.is_timeout(),
                     ),
                     None => (cause.to_string(), false),
                 }
             }
-            // This has the status, and then the whole body.
-            Fault::Transport(other) => (self.secrets.quote(other.to_string().as_bytes()), false),
+            // The text of this error has the HTTP status and then the whole response body.
+            AlloyError::Transport(other) => {
+                (self.url_secrets.quote(other.to_string().as_bytes()), false)
+            }
             other => return unexpected(method, &other.to_string()),
         };
+
         RpcError::Unreachable {
             url: self.name(),
             why,
@@ -210,8 +222,10 @@ impl JsonRpc {
     /// # Errors
     /// Any [`RpcError`].
     pub async fn call(&self, method: &'static str, params: Value) -> Result<Value, RpcError> {
-        let answer = self.node.request(method, params).await;
-        answer.map_err(|fault| self.error(method, fault))
+        self.client
+            .request(method, params)
+            .await
+            .map_err(|error| self.convert_error(method, error))
     }
 
     /// Calls a method, and parses its result.
@@ -224,7 +238,8 @@ impl JsonRpc {
         decoded(method, &answer)
     }
 
-    /// Calls one method with each of several parameters in one request; returns the results in their order.
+    /// Calls `method` once for each entry of `params`, all in one batch request. Returns the
+    /// results in the same order.
     ///
     /// # Errors
     /// When the batch as a whole failed.
@@ -233,16 +248,18 @@ impl JsonRpc {
         method: &'static str,
         params: &[Value],
     ) -> Result<Vec<Result<Value, RpcError>>, RpcError> {
-        let error = |fault| self.error(method, fault);
-        let mut batch = BatchRequest::new(&self.node);
-        let mut answers = Vec::with_capacity(params.len());
-        for params in params {
-            answers.push(batch.add_call(method, params).map_err(error)?);
+        let convert_error = |error| self.convert_error(method, error);
+
+        let mut batch = BatchRequest::new(&self.client);
+        let mut pending_answers = Vec::with_capacity(params.len());
+        for call_params in params {
+            pending_answers.push(batch.add_call(method, call_params).map_err(convert_error)?);
         }
-        batch.send().await.map_err(error)?;
-        let mut results = Vec::with_capacity(answers.len());
-        for answer in answers {
-            results.push(answer.await.map_err(error));
+        batch.send().await.map_err(convert_error)?;
+
+        let mut results = Vec::with_capacity(pending_answers.len());
+        for answer in pending_answers {
+            results.push(answer.await.map_err(convert_error));
         }
         Ok(results)
     }
@@ -252,9 +269,8 @@ impl JsonRpc {
     /// # Errors
     /// Any [`RpcError`].
     pub async fn chain_id(&self) -> Result<u64, RpcError> {
-        self.get::<U64>("eth_chainId", json!([]))
-            .await
-            .map(|id| id.to())
+        let chain_id: U64 = self.get("eth_chainId", json!([])).await?;
+        Ok(chain_id.to())
     }
 
     /// Returns the height of the head.
@@ -262,20 +278,21 @@ impl JsonRpc {
     /// # Errors
     /// Any [`RpcError`].
     pub async fn block_number(&self) -> Result<u64, RpcError> {
-        let height = self.get::<U64>("eth_blockNumber", json!([])).await;
-        height.map(|height| height.to())
+        let height: U64 = self.get("eth_blockNumber", json!([])).await?;
+        Ok(height.to())
     }
 
     /// Returns the height of the genesis block.
     ///
     /// # Errors
-    /// Any [`RpcError`]; other clients refuse the call.
+    /// Any [`RpcError`]. Other Ethereum clients refuse the call.
     pub async fn origin(&self) -> Result<Origin, RpcError> {
         #[derive(Deserialize)]
         struct Status {
             #[serde(default)]
             origin: Origin,
         }
+
         let status: Status = self.get("axolotl_status", json!([])).await?;
         Ok(status.origin)
     }
@@ -287,8 +304,9 @@ impl JsonRpc {
     pub async fn oldest_block(&self) -> Result<u64, RpcError> {
         let method = "eth_capabilities";
         let answer = self.call(method, json!([])).await?;
-        let oldest = U64::deserialize(&answer["blocks"]["oldestBlock"]);
-        let oldest = oldest.map_err(|_| unexpected(method, &answer.to_string()))?;
+
+        let oldest = U64::deserialize(&answer["blocks"]["oldestBlock"])
+            .map_err(|_| unexpected(method, &answer.to_string()))?;
         Ok(oldest.to())
     }
 
@@ -310,11 +328,11 @@ impl JsonRpc {
 
     async fn nonce_at(&self, address: Address, block: BlockNumberOrTag) -> Result<u64, RpcError> {
         let method = "eth_getTransactionCount";
-        let nonce = self.get::<U64>(method, json!([address, block])).await;
-        nonce.map(|nonce| nonce.to())
+        let nonce: U64 = self.get(method, json!([address, block])).await?;
+        Ok(nonce.to())
     }
 
-    /// Returns the balance of an account, wei.
+    /// Returns the balance of an account, in wei.
     ///
     /// # Errors
     /// Any [`RpcError`].
@@ -323,28 +341,27 @@ impl JsonRpc {
         self.get("eth_getBalance", json!([address, block])).await
     }
 
-    /// Returns the base fee of the next block, wei per gas. After a parameter change it may be far from the head's.
+    /// Returns the base fee of the next block, in wei per gas. After a change of the chain's
+    /// parameters, this fee may differ widely from the base fee of the head.
     ///
     /// # Errors
     /// Any [`RpcError`].
     pub async fn next_base_fee(&self) -> Result<u128, RpcError> {
         match self.get::<U128>("eth_baseFee", json!([])).await {
             Ok(fee) => Ok(fee.to()),
-            // Other clients lack the method, and an allow list may leave it out.
+            // Other Ethereum clients lack `eth_baseFee`, and an allow list of methods may omit it.
             Err(RpcError::Refused { .. }) => Ok(self.latest_block().await?.base_fee),
             Err(error) => Err(error),
         }
     }
 
-    /// Returns the suggested payment to the builder, wei per gas.
+    /// Returns the suggested priority fee (the tip for the block's builder), in wei per gas.
     ///
     /// # Errors
     /// Any [`RpcError`].
     pub async fn priority_fee(&self) -> Result<u128, RpcError> {
-        let fee = self
-            .get::<U128>("eth_maxPriorityFeePerGas", json!([]))
-            .await;
-        fee.map(|fee| fee.to())
+        let fee: U128 = self.get("eth_maxPriorityFeePerGas", json!([])).await?;
+        Ok(fee.to())
     }
 
     /// Returns the gas that a transaction needs.
@@ -352,10 +369,8 @@ impl JsonRpc {
     /// # Errors
     /// Any [`RpcError`].
     pub async fn estimate_gas(&self, transaction: TransactionRequest) -> Result<u64, RpcError> {
-        let gas = self
-            .get::<U64>("eth_estimateGas", json!([transaction]))
-            .await;
-        gas.map(|gas| gas.to())
+        let gas: U64 = self.get("eth_estimateGas", json!([transaction])).await?;
+        Ok(gas.to())
     }
 
     /// Returns the node's result of `method` for a hash, unchanged; `None` when there is none.
@@ -376,8 +391,8 @@ impl JsonRpc {
     /// # Errors
     /// Any [`RpcError`].
     pub async fn send_raw(&self, raw: &Bytes) -> Result<(), RpcError> {
-        let sent = self.call("eth_sendRawTransaction", json!([raw])).await;
-        sent.map(drop)
+        self.call("eth_sendRawTransaction", json!([raw])).await?;
+        Ok(())
     }
 
     /// Returns the block at a height, if there is one.
@@ -388,7 +403,7 @@ impl JsonRpc {
         self.block_at(number.into()).await
     }
 
-    /// Returns the blocks from a height on, at most `count`, as far as the chain goes.
+    /// Returns `count` consecutive blocks from the height `first`, or fewer if the chain ends.
     ///
     /// # Errors
     /// Any [`RpcError`].
@@ -396,6 +411,7 @@ impl JsonRpc {
         let method = "eth_getBlockByNumber";
         let heights = (first..first + count).map(BlockNumberOrTag::from);
         let params: Vec<Value> = heights.map(|height| json!([height, false])).collect();
+
         let mut blocks = Vec::new();
         for answer in self.batch(method, &params).await? {
             match decoded::<Option<Block>>(method, &answer?)? {
@@ -406,8 +422,10 @@ impl JsonRpc {
         Ok(blocks)
     }
 
-    /// Returns the block at the height of a head that is to come. A node of this chain answers when it has that head,
-    /// and refuses after half a second; another one answers at once.
+    /// Returns the block at the height of `head`, which the node may not have reached yet.
+    ///
+    /// The request carries `head` in an HTTP header. A node of this chain waits until it has that
+    /// head, and refuses the call after half a second. Any other node answers at once.
     ///
     /// # Errors
     /// Any [`RpcError`].
@@ -415,11 +433,14 @@ impl JsonRpc {
         let method = "eth_getBlockByNumber";
         let mark = HeaderValue::from_str(&head.to_string()).expect("a mark has digits and dots");
         let params = json!([U64::from(head.height()), false]);
-        let call = self.node.request(method, params).map_meta(|mut meta| {
+        let call = self.client.request(method, params).map_meta(|mut meta| {
             meta.headers_mut().insert(HEAD_HEADER, mark);
             meta
         });
-        let answer: Value = call.await.map_err(|fault| self.error(method, fault))?;
+
+        let answer: Value = call
+            .await
+            .map_err(|error| self.convert_error(method, error))?;
         let block: Option<Block> = decoded(method, &answer)?;
         Ok(block.map(Into::into))
     }
@@ -435,9 +456,7 @@ impl JsonRpc {
 
     async fn block_at(&self, tag: BlockNumberOrTag) -> Result<Option<BlockSummary>, RpcError> {
         let method = "eth_getBlockByNumber";
-        let block = self
-            .get::<Option<Block>>(method, json!([tag, false]))
-            .await?;
+        let block: Option<Block> = self.get(method, json!([tag, false])).await?;
         Ok(block.map(Into::into))
     }
 
@@ -447,9 +466,7 @@ impl JsonRpc {
     /// Any [`RpcError`].
     pub async fn receipt(&self, hash: B256) -> Result<Option<ReceiptSummary>, RpcError> {
         let method = "eth_getTransactionReceipt";
-        let receipt = self
-            .get::<Option<TransactionReceipt>>(method, json!([hash]))
-            .await?;
+        let receipt: Option<TransactionReceipt> = self.get(method, json!([hash])).await?;
         Ok(receipt.map(Into::into))
     }
 
@@ -460,6 +477,7 @@ impl JsonRpc {
     pub async fn receipts(&self, hashes: &[B256]) -> Result<Vec<Option<ReceiptSummary>>, RpcError> {
         let method = "eth_getTransactionReceipt";
         let params: Vec<Value> = hashes.iter().map(|hash| json!([hash])).collect();
+
         let mut receipts = Vec::with_capacity(hashes.len());
         for answer in self.batch(method, &params).await? {
             let receipt: Option<TransactionReceipt> = decoded(method, &answer?)?;
@@ -469,41 +487,48 @@ impl JsonRpc {
     }
 }
 
-/// Returns the error in a JSON-RPC answer.
+/// Builds an [`RpcError::Refused`] from the fields of a JSON-RPC error object.
 pub fn refused(code: i64, message: &str, data: Option<&RawValue>) -> RpcError {
     #[derive(Deserialize)]
-    struct Data {
+    struct RefusalData {
         reason: String,
     }
-    let revert = data.filter(|_| code == REVERTED);
-    let data = data.and_then(|data| serde_json::from_str::<Data>(data.get()).ok());
+
+    let revert_data = data.filter(|_| code == EXECUTION_REVERTED_CODE);
+    let refusal_data = data.and_then(|data| serde_json::from_str::<RefusalData>(data.get()).ok());
+
     RpcError::Refused {
         code,
         message: printable(message).into_owned(),
-        reason: data.map(|data| data.reason),
-        revert: revert.and_then(|data| serde_json::from_str(data.get()).ok()),
+        reason: refusal_data.map(|data| data.reason),
+        revert: revert_data.and_then(|data| serde_json::from_str(data.get()).ok()),
     }
 }
 
-/// Reads the answer of a method.
+/// Deserializes the result of a call of `method`.
 fn decoded<T: DeserializeOwned>(method: &str, answer: &Value) -> Result<T, RpcError> {
     T::deserialize(answer).map_err(|_| unexpected(method, &answer.to_string()))
 }
 
-/// Returns the error about an answer that `method` does not give.
+/// Returns the error for an answer that does not have the form that `method` requires.
 pub fn unexpected(method: &str, answer: &str) -> RpcError {
+    let excerpt: String = answer.chars().take(MAX_QUOTED_CHARS).collect();
     RpcError::Unexpected {
         method: method.to_owned(),
-        answer: printable(&String::from_iter(answer.chars().take(SHOWN_ANSWER_CHARS))).into_owned(),
+        answer: printable(&excerpt).into_owned(),
     }
 }
 
-/// Parses a number in Ethereum's JSON.
+/// Parses a quantity of Ethereum's JSON-RPC: a string of `0x` and hexadecimal digits.
 pub fn quantity(value: &Value) -> Option<u64> {
-    u64::from_str_radix(value.as_str()?.strip_prefix("0x")?, 16).ok()
+    let digits = value.as_str()?.strip_prefix("0x")?;
+    u64::from_str_radix(digits, 16).ok()
 }
 
-/// Returns the validator that built a block. In the genesis and an old chain's blocks, `extra_data` means something else.
+/// Returns the key of the validator that built a block, which is the block's `extra_data`.
+///
+/// Returns `None` at and below `origin`: in the genesis block, and in the blocks of an older chain
+/// that this chain continues, `extra_data` means something else.
 pub fn builder_of(number: u64, extra_data: &[u8], origin: Origin) -> Option<PublicKey> {
     let key = PublicKey(extra_data.try_into().ok()?);
     (number > origin.height().0).then_some(key)
@@ -530,7 +555,8 @@ impl From<TransactionReceipt> for ReceiptSummary {
     fn from(receipt: TransactionReceipt) -> Self {
         Self {
             success: receipt.status(),
-            // Only a receipt of a block that is not made yet would lack them, and no node shows one.
+            // Only the receipt of a pending block would lack the block's number and hash, and no
+            // node returns such a receipt.
             block_number: receipt.block_number.unwrap_or_default(),
             block_hash: receipt.block_hash.unwrap_or_default(),
         }

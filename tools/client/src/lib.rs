@@ -1,4 +1,5 @@
-//! What the commands share: clients of JSON-RPC and the registry, accounts and the wallet, options, and output.
+//! Code that the CLI commands share: the JSON-RPC and registry clients, accounts and the wallet,
+//! options, and output.
 
 pub mod accounts;
 pub mod fees;
@@ -19,7 +20,7 @@ use axolotl_service::user_file;
 /// Returns the text of a file that the user named.
 ///
 /// # Errors
-/// When it cannot be read or is too large; the message names it.
+/// When the file cannot be read or is too large. The message includes the path.
 pub fn read_file(path: &Path, max_bytes: u64) -> anyhow::Result<String> {
     user_file::read_up_to(path, max_bytes).map_err(|error| match error.kind() {
         ErrorKind::NotFound => anyhow!("{} does not exist", path.display()),

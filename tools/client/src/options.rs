@@ -95,11 +95,12 @@ impl RpcTokenArgs {
     }
 }
 
-/// The first token of a file of admin or read tokens.
+/// The token that a client sends to a registry: the first one in a file of admin or read tokens.
 #[derive(Clone, Debug)]
 pub struct ClientToken {
     file: Option<PathBuf>,
-    at_start: BearerToken,
+    /// The token at the start of the command, which is used if the file cannot be read again.
+    initial_token: BearerToken,
 }
 
 impl FromStr for ClientToken {
@@ -109,21 +110,22 @@ impl FromStr for ClientToken {
     fn from_str(secret: &str) -> Result<Self, NoToken> {
         Ok(Self {
             file: None,
-            at_start: secret.parse()?,
+            initial_token: secret.parse()?,
         })
     }
 }
 
 impl ClientToken {
-    /// Reads the file again, so that a long-running command outlasts a rotation. A pipe is read only once.
+    /// Returns the token to send with the next request.
+    ///
+    /// A regular file is read again each time, so that a long-running command keeps working after
+    /// the token is rotated. A pipe is read only once.
     pub fn current(&self) -> BearerToken {
-        let read = self
-            .file
+        self.file
             .as_deref()
             .filter(|file| file.is_file())
-            .map(read_plain_token);
-        read.and_then(Result::ok)
-            .unwrap_or_else(|| self.at_start.clone())
+            .and_then(|file| read_plain_token(file).ok())
+            .unwrap_or_else(|| self.initial_token.clone())
     }
 }
 
@@ -132,34 +134,35 @@ impl ClientToken {
 /// # Errors
 /// When the file cannot be read or holds no token.
 pub fn read_token(flag: &str, file: &Path) -> anyhow::Result<ClientToken> {
-    let at_start = read_plain_token(file).with_context(|| format!("{flag} {}", file.display()))?;
+    let initial_token =
+        read_plain_token(file).with_context(|| format!("{flag} {}", file.display()))?;
     Ok(ClientToken {
         file: Some(file.to_owned()),
-        at_start,
+        initial_token,
     })
 }
 
-/// Parses a time with its unit.
+/// Parses a duration with its unit, such as `5s`.
 ///
 /// # Errors
-/// The expected form.
+/// When the text is not a duration. The message describes the expected form.
 pub fn time(text: &str) -> Result<Duration, &'static str> {
     user_file::value::duration(text)
         .map_err(|_| "expected a time with its unit, such as 5s or 250ms")
 }
 
-/// Parses a number from 1.
+/// Parses a positive integer.
 ///
 /// # Errors
-/// The expected form.
+/// When the text is not a positive integer. The message describes the expected form.
 pub fn count(text: &str) -> Result<NonZeroUsize, &'static str> {
     text.parse().map_err(|_| "expected a whole number from 1")
 }
 
-/// Returns an address at which a program can be reached that listens on this one: for the unspecified
-/// address, that is the machine's own.
-pub fn asked_at(listens: IpAddr) -> IpAddr {
-    match listens {
+/// Returns the address at which to reach a server that listens on `listen_address`. The unspecified
+/// address (`0.0.0.0` or `::`) becomes the loopback address.
+pub fn asked_at(listen_address: IpAddr) -> IpAddr {
+    match listen_address {
         IpAddr::V4(any) if any.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
         IpAddr::V6(any) if any.is_unspecified() => Ipv6Addr::LOCALHOST.into(),
         other => other,
@@ -186,14 +189,15 @@ pub fn advise(error: RpcError) -> anyhow::Error {
         RpcError::Refused {
             reason: Some(reason),
             ..
-        } if wants_token(reason) => anyhow::anyhow!(
+        } if is_token_refusal(reason) => anyhow::anyhow!(
             "{error}\nName the file with its token: --rpc-token-file or RPC_TOKEN_FILE."
         ),
         RpcError::Refused { .. } => error.into(),
     }
 }
 
-fn wants_token(reason: &str) -> bool {
+/// Returns whether `reason` is the code for a missing or wrong token.
+fn is_token_refusal(reason: &str) -> bool {
     let refusals = [Unauthorized::Missing, Unauthorized::Wrong];
     refusals.iter().any(|refusal| refusal.code() == reason)
 }
@@ -221,7 +225,8 @@ pub struct RegistryArgs {
 }
 
 impl RegistryArgs {
-    /// Returns a client of these URLs, with this token or else the read token.
+    /// Returns a client of the comma-separated `urls`. It sends `token` if there is one, and
+    /// otherwise the token from `--read-token-file`.
     ///
     /// # Errors
     /// When an entry is not a URL, or a file cannot be used.
@@ -229,30 +234,35 @@ impl RegistryArgs {
         let urls: RegistryUrls = urls
             .parse()
             .map_err(|InvalidUrl(url)| not_an_address("--registry", &url))?;
+
         let has_tls = urls
             .all()
             .iter()
             .any(|url| url.reveal_parts().scheme() == "https");
-        let trust = match self
+        let ca_file = self
             .ca
             .as_deref()
-            .filter(|file| has_tls && !file.as_os_str().is_empty())
-        {
+            .filter(|file| has_tls && !file.as_os_str().is_empty());
+        let trust = match ca_file {
             Some(file) => read_ca_file(file)?,
             None => Trust::System,
         };
+
         let token = match (token, &self.read_token_file) {
             (None, Some(file)) => Some(read_token("--read-token-file", file)?),
             (token, _) => token,
         };
+
         RegistryClient::new(urls, trust, token)
     }
 
     /// Returns the registry's address, if one was given.
     pub fn named(&self) -> Option<&str> {
-        let named = [&self.registry, &self.registry_url];
-        let mut given = named.into_iter().flatten().map(String::as_str);
-        given.find(|url| !url.is_empty())
+        [&self.registry, &self.registry_url]
+            .into_iter()
+            .flatten()
+            .map(String::as_str)
+            .find(|url| !url.is_empty())
     }
 }
 
@@ -273,13 +283,13 @@ pub struct WalletArgs {
 }
 
 impl WalletArgs {
-    /// Returns the address that `who` is, or that the wallet has under this name.
-    pub fn address(&self, who: &str) -> Result<Address, Usage> {
-        match read_address(who) {
-            Err(Usage(fault)) if !who.starts_with("0x") => Wallet::new(self.wallet.as_deref())
-                .and_then(|wallet| wallet.resolve(who))
+    /// Parses `account` as an address, or else looks it up as a name in the wallet.
+    pub fn address(&self, account: &str) -> Result<Address, Usage> {
+        match read_address(account) {
+            Err(Usage(fault)) if !account.starts_with("0x") => Wallet::new(self.wallet.as_deref())
+                .and_then(|wallet| wallet.resolve(account))
                 .map_err(|error| Usage(format!("{fault}; {error:#}"))),
-            read => read,
+            parse_result => parse_result,
         }
     }
 }
@@ -293,28 +303,36 @@ pub fn read_ca_file(file: &Path) -> anyhow::Result<Trust> {
     Ok(trust)
 }
 
-/// Checks whether this program can use `url`.
+/// Checks that `url` is an HTTP or HTTPS URL with a host.
 ///
 /// # Errors
 /// A [`Usage`] error that names the option.
 pub fn check_url(option: &str, url: &str) -> Result<(), Usage> {
     let schemes = ["http://", "https://"];
-    let rest = schemes.iter().find_map(|scheme| url.strip_prefix(scheme));
-    if rest.is_some_and(|rest| !rest.starts_with('/')) && http_url::parse(url).is_some() {
+    let has_scheme_and_no_extra_slash = schemes
+        .iter()
+        .find_map(|scheme| url.strip_prefix(scheme))
+        .is_some_and(|after_scheme| !after_scheme.starts_with('/'));
+
+    if has_scheme_and_no_extra_slash && http_url::parse(url).is_some() {
         return Ok(());
     }
     Err(not_an_address(option, url))
 }
 
+/// Returns the usage error for an invalid `url` in `option`, without the secrets of the URL.
 pub(crate) fn not_an_address(option: &str, url: &str) -> Usage {
     let example = match option {
         "--registry" => DEFAULT_REGISTRY_URL,
         _ => DEFAULT_RPC_URL,
     };
-    let hint = match url.contains('@') {
-        true => "; percent-encode special characters in the password, which is not shown here",
-        false => "",
+    let may_have_password = url.contains('@');
+    let hint = if may_have_password {
+        "; percent-encode special characters in the password, which is not shown here"
+    } else {
+        ""
     };
+
     let url = url_secrets::shown(url);
     Usage(format!(
         "{option} {url:?}: expected an address such as {example}{hint}"
@@ -326,7 +344,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_client_sends_the_token_that_is_first_now() {
+    fn a_client_token_follows_a_rotation_of_its_file() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let (old, new) = ("the-old-secret-of-ann", "the-new-secret-of-ann");
         std::fs::write(&file, format!("ann {old}\nann {new} *")).unwrap();
@@ -337,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_that_cannot_be_asked_are_refused_with_the_reason() {
+    fn invalid_urls_are_refused_with_the_expected_form() {
         for good in [
             "http://a",
             "http://127.0.0.1:8545/",

@@ -1,7 +1,7 @@
-//! Output of the commands, and their exit.
+//! Output of the commands, and the errors that decide how a command exits.
 //!
-//! Every result goes through [`print`], which treats a closed standard output as the end of the command
-//! (`axolotl block | head -1`), not as a fault.
+//! Every result goes through [`print`], which treats a closed standard output as the end of the
+//! command (`axolotl block | head -1`), not as a failure.
 
 use std::{
     io::{self, IsTerminal, Write},
@@ -16,18 +16,20 @@ use serde::Serialize;
 #[error("standard output is closed")]
 pub struct Closed;
 
-/// A command line that cannot be carried out as it stands; exit code 2.
+/// A usage error: the command line cannot be carried out as given. The exit code is 2.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Usage(pub String);
 
 /// Refresh interval of progress displays.
-const TICK: Duration = Duration::from_millis(100);
+const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
+/// 9999-12-31T23:59:59Z in Unix time. Later times have no RFC 3339 form.
+const MAX_RFC3339_SECONDS: u64 = 253_402_300_799;
 
 /// Writes to standard output.
 ///
 /// # Errors
-/// [`Closed`], or that standard output cannot be written to (a full disk).
+/// [`Closed`], or another error if the write fails, for example on a full disk.
 pub fn print(text: &str) -> anyhow::Result<()> {
     let mut out = io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
@@ -46,7 +48,8 @@ pub fn print_json(document: &impl Serialize) -> anyhow::Result<()> {
     print(&format!("{}\n", escape_controls(&json)))
 }
 
-/// Escapes what JSON allows in a string, but a terminal would obey: further control characters, and those that reorder text.
+/// Escapes the characters that JSON allows in a string, but that a terminal would interpret: DEL,
+/// the C1 controls, line and paragraph separators, and the controls that reorder text.
 fn escape_controls(json: &str) -> String {
     let mut escaped = String::with_capacity(json.len());
     for character in json.chars() {
@@ -69,8 +72,7 @@ pub fn note(text: &str) {
 
 /// Formats a time of the chain in UTC.
 pub fn time_text(time: std::time::SystemTime) -> String {
-    // Years beyond 9999 have no RFC 3339 form.
-    let latest = std::time::UNIX_EPOCH + std::time::Duration::from_secs(253_402_300_799);
+    let latest = std::time::UNIX_EPOCH + Duration::from_secs(MAX_RFC3339_SECONDS);
     humantime::format_rfc3339_seconds(time.min(latest)).to_string()
 }
 
@@ -83,7 +85,7 @@ pub struct ColourArgs {
 }
 
 impl ColourArgs {
-    /// Whether standard output accepts colours.
+    /// Returns whether to use colours on standard output.
     pub fn on(&self) -> bool {
         !self.no_color && io::stdout().is_terminal()
     }
@@ -94,7 +96,7 @@ impl ColourArgs {
 pub enum Colour {
     /// No colour.
     Plain,
-    /// For what is in order.
+    /// For a healthy state.
     Green,
     /// For warnings.
     Yellow,
@@ -105,8 +107,8 @@ pub enum Colour {
 }
 
 impl Colour {
-    /// Returns `text` in this colour, if colours are on.
-    pub fn paint(self, text: &str, on: bool) -> String {
+    /// Returns `text` in this colour, or unchanged if `use_colours` is false.
+    pub fn paint(self, text: &str, use_colours: bool) -> String {
         let code = match self {
             Self::Plain => return text.to_owned(),
             Self::Green => "32",
@@ -114,7 +116,8 @@ impl Colour {
             Self::Red => "31",
             Self::Faint => "2",
         };
-        if on {
+
+        if use_colours {
             format!("\x1b[{code}m{text}\x1b[0m")
         } else {
             text.to_owned()
@@ -122,36 +125,36 @@ impl Colour {
     }
 }
 
-/// Returns a spinner on standard error for work that takes long; invisible outside of a terminal.
+/// Returns a spinner for slow work. It is drawn on standard error, if that is a terminal.
 pub fn spinner(message: &str) -> ProgressBar {
-    let bar = ProgressBar::with_draw_target(None, target());
+    let bar = ProgressBar::with_draw_target(None, draw_target());
     bar.set_style(style("{spinner} {msg} ({elapsed})"));
     bar.set_message(message.to_owned());
     if !bar.is_hidden() {
-        bar.enable_steady_tick(TICK);
+        bar.enable_steady_tick(REFRESH_INTERVAL);
     }
     bar
 }
 
-/// Returns a progress bar on standard error with this length; invisible outside of a terminal.
+/// Returns a progress bar of `length` steps. It is drawn on standard error, if that is a terminal.
 pub fn bar(length: u64) -> ProgressBar {
-    let bar = ProgressBar::with_draw_target(Some(length), target());
+    let bar = ProgressBar::with_draw_target(Some(length), draw_target());
     bar.set_style(style("{bar:30} {pos}/{len} {msg}"));
     bar
 }
 
-/// Returns a progress bar on standard error for work of seconds to hours, with an estimate of the time left; invisible
-/// outside of a terminal.
+/// Returns a progress bar with an estimate of the remaining time, for work that takes seconds to
+/// hours. It is drawn on standard error, if that is a terminal.
 pub fn long_bar(length: u64) -> ProgressBar {
-    let bar = ProgressBar::with_draw_target(Some(length), target());
+    let bar = ProgressBar::with_draw_target(Some(length), draw_target());
     bar.set_style(style("{bar:30} {percent} % {msg} ({eta} left)"));
     if !bar.is_hidden() {
-        bar.enable_steady_tick(TICK);
+        bar.enable_steady_tick(REFRESH_INTERVAL);
     }
     bar
 }
 
-fn target() -> ProgressDrawTarget {
+fn draw_target() -> ProgressDrawTarget {
     if io::stderr().is_terminal() {
         ProgressDrawTarget::stderr()
     } else {
@@ -168,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn json_keeps_its_value_and_gives_a_terminal_no_commands() {
+    fn terminal_controls_are_escaped_without_changing_the_json_value() {
         let text = "a\u{9b}31m\u{202e}b\u{2066}é\x1b";
         let json = escape_controls(&serde_json::to_string(text).unwrap());
         assert_eq!(json, r#""a\u009b31m\u202eb\u2066é\u001b""#);

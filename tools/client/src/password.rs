@@ -1,5 +1,8 @@
-//! Passwords: typed on the terminal without echo, or read from a file or an open descriptor. Never from an
-//! argument or a variable, which other processes may read.
+//! Passwords, which are typed on the terminal without echo, or read from a file or an open
+//! descriptor.
+//!
+//! A password never comes from an argument or an environment variable, because other processes may
+//! read those.
 
 use std::{
     io,
@@ -14,7 +17,7 @@ use zeroize::Zeroizing;
 
 use super::output::Usage;
 
-/// Largest file of a secret.
+/// The size limit of a file that holds a secret.
 const MAX_SECRET_BYTES: u64 = 64 << 10;
 
 /// Where the password comes from; unset: it is asked on the terminal.
@@ -29,34 +32,35 @@ pub struct PasswordArgs {
 }
 
 impl PasswordArgs {
-    /// Returns the password of an existing account or file.
+    /// Returns the password of an existing account or file, which the prompt calls `subject`.
     ///
     /// # Errors
     /// When the password cannot be read, or there is no terminal to ask on.
-    pub fn existing(&self, of: &str) -> anyhow::Result<Password> {
-        match self.given()? {
+    pub fn existing(&self, subject: &str) -> anyhow::Result<Password> {
+        match self.read_from_file_or_fd()? {
             Some(password) => Ok(password),
-            None => ask(&format!("Password of {of}: ")),
+            None => ask(&format!("Password of {subject}: ")),
         }
     }
 
-    /// Returns a new password; on a terminal it is typed twice.
+    /// Returns a new password for `subject`. On a terminal, the user must type the password twice.
     ///
     /// # Errors
     /// When the password cannot be read, is empty, or was typed differently the second time.
-    pub fn new_password(&self, of: &str) -> anyhow::Result<Password> {
-        let password = match self.given()? {
+    pub fn new_password(&self, subject: &str) -> anyhow::Result<Password> {
+        let password = match self.read_from_file_or_fd()? {
             Some(password) => password,
             None => {
-                let password = ask(&format!("New password for {of}: "))?;
-                let again = ask("The same again: ")?;
+                let password = ask(&format!("New password for {subject}: "))?;
+                let confirmation = ask("The same again: ")?;
                 ensure!(
-                    password == again,
+                    password == confirmation,
                     "the two passwords differ; nothing was written"
                 );
                 password
             }
         };
+
         ensure!(
             !password.is_empty(),
             "the password is empty; nothing was written"
@@ -64,24 +68,26 @@ impl PasswordArgs {
         Ok(password)
     }
 
-    /// Whether the password is read from standard input.
+    /// Returns whether the password is read from standard input.
     pub fn uses_stdin(&self) -> bool {
         self.password_fd == Some(0)
     }
 
-    fn given(&self) -> anyhow::Result<Option<Password>> {
-        let (path, name) = match (&self.password_file, self.password_fd) {
+    /// Reads the password from `--password-file` or `--password-fd`, if either is set.
+    fn read_from_file_or_fd(&self) -> anyhow::Result<Option<Password>> {
+        let (path, option) = match (&self.password_file, self.password_fd) {
             (Some(path), _) => (path.clone(), format!("--password-file {}", path.display())),
-            // Opened again by its path: the descriptor itself stays open for its owner.
+            // Reopen the descriptor by its path, so that the original stays open for its owner.
             (None, Some(fd)) => (
                 PathBuf::from(format!("/proc/self/fd/{fd}")),
                 format!("--password-fd {fd}"),
             ),
             (None, None) => return Ok(None),
         };
+
         first_line(&path)
             .map(Some)
-            .with_context(|| format!("cannot read the password: {name}"))
+            .with_context(|| format!("cannot read the password: {option}"))
     }
 }
 
@@ -100,13 +106,15 @@ fn ask(prompt: &str) -> anyhow::Result<Password> {
 /// Returns the text of a secret file; `-` is standard input.
 ///
 /// # Errors
-/// When the file cannot be read, is too long or no text.
+/// When the file cannot be read, is too long, or is not text.
 pub fn secret_text(path: &Path) -> anyhow::Result<Zeroizing<String>> {
-    let text = match path == Path::new("-") {
-        true => user_file::read_from(io::stdin().lock(), MAX_SECRET_BYTES),
-        false => user_file::read_up_to(path, MAX_SECRET_BYTES),
+    let read_result = if path == Path::new("-") {
+        user_file::read_from(io::stdin().lock(), MAX_SECRET_BYTES)
+    } else {
+        user_file::read_up_to(path, MAX_SECRET_BYTES)
     };
-    let text = text.with_context(|| format!("cannot read {}", path.display()))?;
+
+    let text = read_result.with_context(|| format!("cannot read {}", path.display()))?;
     Ok(Zeroizing::new(text))
 }
 
@@ -126,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_line_counts() {
+    fn the_password_is_the_first_line_of_the_file() {
         assert_eq!(*from_file(b"pass word\nrest").unwrap(), "pass word");
         assert_eq!(*from_file(b"p\r\n").unwrap(), "p");
         assert_eq!(
@@ -145,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_file_is_named() {
+    fn the_error_for_a_missing_file_includes_its_path() {
         let args = PasswordArgs {
             password_file: Some("/no/such/file".into()),
             password_fd: None,

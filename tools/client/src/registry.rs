@@ -1,7 +1,8 @@
 //! The client with which every command calls a registry.
 //!
-//! A read, or a call that may be repeated, fails over between replicas. Most commands are not idempotent: a read picks a replica
-//! that works, and the command is sent there exactly once.
+//! Reads and other idempotent calls fail over between the registry's replicas. Most commands are
+//! not idempotent, so a read first selects a working replica, and the command is sent to that
+//! replica exactly once.
 
 use std::{
     fmt,
@@ -27,23 +28,23 @@ use crate::{http::cause, options::ClientToken};
 
 /// Default address of a registry.
 pub const DEFAULT_REGISTRY_URL: &str = "http://127.0.0.1:9090";
-/// Stands for the control socket in requests.
+/// The placeholder URL of requests that go through the registry's Unix control socket.
 const SOCKET_URL: &str = "http://localhost";
-/// Default time for the head of a response, and again for a body that is read whole.
-const TIMEOUT: Duration = Duration::from_secs(10);
-/// Time that each replica of a list has to show that it works.
+/// The default timeout for the headers of a response. It applies again to reading a whole body.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long each replica has to answer the read that selects a replica for a command.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Advice after a command whose outcome is unknown.
-const UNKNOWN_OUTCOME: &str =
+const UNKNOWN_OUTCOME_ADVICE: &str =
     "The command may have taken effect; check `axolotl status` before you repeat it";
 
 /// A successful response of the registry.
 pub struct Fetched {
     /// The URL of the replica that responded.
     pub url: String,
-    /// The time on the registry's clock, if the response has it.
+    /// The time on the registry's clock, if the response has a `Date` header.
     pub date: Option<SystemTime>,
-    /// Its body.
+    /// The body of the response.
     pub body: Vec<u8>,
 }
 
@@ -57,7 +58,9 @@ impl Fetched {
     }
 }
 
-/// A registry or its replicas, and the caller's credentials. Every error says what to do; a [`RegistryRefusal`] is the registry's own.
+/// A client of a registry or its replicas, with the caller's credentials.
+///
+/// Every error says what to do. An error response from the registry is a [`RegistryRefusal`].
 #[derive(Clone, Debug)]
 pub struct RegistryClient {
     http: Client,
@@ -81,11 +84,12 @@ impl RegistryClient {
             urls,
             token,
             socket: None,
-            timeout: TIMEOUT,
+            timeout: DEFAULT_TIMEOUT,
         })
     }
 
-    /// Returns a client of a control socket, which makes the caller an operator.
+    /// Returns a client of the registry's Unix control socket. The registry treats a caller on that
+    /// socket as an operator.
     pub fn on_socket(socket: SocketPath) -> anyhow::Result<Self> {
         Ok(Self {
             http: http_client::builder()
@@ -95,7 +99,7 @@ impl RegistryClient {
             urls: SOCKET_URL.parse()?,
             token: None,
             socket: Some(socket.into()),
-            timeout: TIMEOUT,
+            timeout: DEFAULT_TIMEOUT,
         })
     }
 
@@ -107,15 +111,14 @@ impl RegistryClient {
 
     /// Returns a client of each replica, without failover.
     pub fn replicas(&self) -> impl Iterator<Item = Self> {
-        let urls = self
-            .urls
+        self.urls
             .all()
             .iter()
-            .filter_map(|url| url.reveal().parse().ok());
-        urls.map(|urls| Self {
-            urls,
-            ..self.clone()
-        })
+            .filter_map(|url| url.reveal().parse().ok())
+            .map(|urls| Self {
+                urls,
+                ..self.clone()
+            })
     }
 
     /// Returns the registry's URLs.
@@ -123,43 +126,42 @@ impl RegistryClient {
         &self.urls
     }
 
-    /// Whether calls go through the control socket.
+    /// Returns whether calls go through the control socket.
     pub fn is_on_socket(&self) -> bool {
         self.socket.is_some()
     }
 
-    /// Returns `GET /status`.
+    /// Fetches and parses the registry's status (`GET /status`).
     pub async fn status(&self) -> anyhow::Result<StatusResponse> {
         read_status(self.fetch("/status").await?.json()?)
     }
 
-    /// Reads and parses a document.
+    /// Fetches and parses the JSON document at `path`.
     pub async fn read<T: DeserializeOwned>(&self, path: &str) -> anyhow::Result<T> {
         self.fetch(path).await?.json()
     }
 
-    /// Reads a whole response.
+    /// Sends a GET request, and reads the whole response.
     pub async fn fetch(&self, path: &str) -> anyhow::Result<Fetched> {
         self.whole(self.get(path).await?).await
     }
 
-    /// Returns a response before its body has arrived, for which there is no time limit.
+    /// Sends a GET request, and returns as soon as the headers of the response have arrived. No
+    /// timeout applies to reading the body.
     pub async fn get(&self, path: &str) -> anyhow::Result<Response> {
         self.send(Method::GET, path, None, Retry::OtherUrls).await
     }
 
-    /// As [`Self::get`], for a call that may be repeated.
+    /// Sends a POST request with a JSON body, and returns like [`Self::get`]. The call must be
+    /// idempotent, because it may be repeated on another replica.
     pub async fn post(&self, path: &str, body: &impl Serialize) -> anyhow::Result<Response> {
-        self.send(
-            Method::POST,
-            path,
-            Some(serde_json::to_value(body)?),
-            Retry::OtherUrls,
-        )
-        .await
+        let json = serde_json::to_value(body)?;
+        self.send(Method::POST, path, Some(json), Retry::OtherUrls)
+            .await
     }
 
-    /// Sends bytes, in a call that may be repeated.
+    /// Sends a PUT request with `bytes` as its body. The call must be idempotent, because it may be
+    /// repeated on another replica.
     pub async fn put(&self, path: &str, bytes: Bytes) -> anyhow::Result<Response> {
         self.send_with(
             Method::PUT,
@@ -178,19 +180,22 @@ impl RegistryClient {
         body: Option<Value>,
     ) -> anyhow::Result<Fetched> {
         if self.urls.is_list() {
-            let probed = self
+            // The command cannot fail over, so select a working replica with a read first. A
+            // refusal of the read also shows that the replica works.
+            let probe_result = self
                 .clone()
                 .with_timeout(PROBE_TIMEOUT)
                 .get("/status")
                 .await;
-            probed
+            probe_result
                 .map(drop)
                 .or_else(|error| error.downcast::<RegistryRefusal>().map(drop))?;
         }
+
         let response = self.send(method, path, body, Retry::Never).await?;
         self.whole(response)
             .await
-            .map_err(|error| anyhow!("{error:#}\n{UNKNOWN_OUTCOME}"))
+            .map_err(|error| anyhow!("{error:#}\n{UNKNOWN_OUTCOME_ADVICE}"))
     }
 
     /// Reads the body of a response.
@@ -200,12 +205,16 @@ impl RegistryClient {
             .headers()
             .get("date")
             .and_then(|date| httpdate::parse_http_date(date.to_str().ok()?).ok());
+
+        // The read can fail in two ways: by the timeout, and by an error of the connection.
         let truncated = || format!("the response from {url} was truncated");
         let body = timeout(self.timeout, response.bytes())
             .await
+            .with_context(truncated)?
             .with_context(truncated)?;
+
         Ok(Fetched {
-            body: body.with_context(truncated)?.into(),
+            body: body.into(),
             url,
             date,
         })
@@ -218,34 +227,44 @@ impl RegistryClient {
         body: Option<Value>,
         retry: Retry,
     ) -> anyhow::Result<Response> {
-        let fill = |request: RequestBuilder| match &body {
+        let add_body = |request: RequestBuilder| match &body {
             Some(body) => request.json(body),
             None => request,
         };
-        self.send_with(method, path, fill, retry).await
+        self.send_with(method, path, add_body, retry).await
     }
 
+    /// Sends a request with the caller's token. A response whose status is not a success becomes a
+    /// [`RegistryRefusal`].
     async fn send_with(
         &self,
         method: Method,
         path: &str,
-        fill: impl Fn(RequestBuilder) -> RequestBuilder,
+        add_body: impl Fn(RequestBuilder) -> RequestBuilder,
         retry: Retry,
     ) -> anyhow::Result<Response> {
-        let request = |url: &str| {
+        let build_request = |url: &str| {
             let mut request = self.http.request(method.clone(), format!("{url}{path}"));
             if let Some(token) = &self.token {
                 request = request.bearer_auth(token.current().reveal());
             }
-            fill(request)
+            add_body(request)
         };
-        let first = self.urls.current();
-        let sent = self.urls.send(retry, self.timeout, request).await;
-        let (url, response) = sent.map_err(|error| unanswered(first, &error, &method, retry))?;
+
+        let first_url = self.urls.current();
+        let (url, response) = self
+            .urls
+            .send(retry, self.timeout, build_request)
+            .await
+            .map_err(|error| explain_no_response(first_url, &error, &method, retry))?;
+
         let code = response.status();
         if code.is_success() {
             return Ok(response);
         }
+
+        // A registry explains an error in a JSON problem document. Without one, the server may not
+        // be a registry at all.
         let problem = self
             .whole(response)
             .await
@@ -254,6 +273,7 @@ impl RegistryClient {
         let (reason, detail) = problem
             .map(|problem| (problem.code, problem.detail))
             .unzip();
+
         Err(RegistryRefusal {
             url: url.to_string(),
             code,
@@ -268,7 +288,12 @@ impl RegistryClient {
 }
 
 /// Explains a request that got no response.
-fn unanswered(url: &PrivateUrl, error: &SendError, method: &Method, retry: Retry) -> anyhow::Error {
+fn explain_no_response(
+    url: &PrivateUrl,
+    error: &SendError,
+    method: &Method,
+    retry: Retry,
+) -> anyhow::Error {
     let (cause, may_have_arrived) = match error {
         SendError::Http(error) => (cause(error), !error.is_connect()),
         SendError::Dns(_) => (error.to_string(), false),
@@ -277,24 +302,27 @@ fn unanswered(url: &PrivateUrl, error: &SendError, method: &Method, retry: Retry
             return anyhow!("no registry replica is available: {error}\n{NO_REPLICA_ADVICE}");
         }
     };
+
+    let had_no_effect = method.is_safe() || !may_have_arrived;
+    if had_no_effect {
+        let advice = if is_loopback(url.reveal()) {
+            "Start a chain with `axolotl up` or ./scripts/start-auto-scaling.sh, or specify another registry with --registry or \
+             REGISTRY_URL."
+        } else {
+            "Check --registry or REGISTRY_URL, and that the registry is running. If its machine is lost, see docs/disasters.md."
+        };
+        return anyhow!("no registry is reachable at {url}: {cause}\n{advice}");
+    }
+
     match retry {
-        _ if method.is_safe() || !may_have_arrived => {
-            let advice = if is_loopback(url.reveal()) {
-                "Start a chain with `axolotl up` or ./scripts/start-auto-scaling.sh, or specify another registry with --registry or \
-                 REGISTRY_URL."
-            } else {
-                "Check --registry or REGISTRY_URL, and that the registry is running. If its machine is lost, see docs/disasters.md."
-            };
-            anyhow!("no registry is reachable at {url}: {cause}\n{advice}")
-        }
-        Retry::Never => anyhow!("no response from {url}: {cause}\n{UNKNOWN_OUTCOME}"),
+        Retry::Never => anyhow!("no response from {url}: {cause}\n{UNKNOWN_OUTCOME_ADVICE}"),
         Retry::OtherUrls => anyhow!(
             "no response from {url}: {cause}\nThe command may have taken effect; it is safe to repeat it."
         ),
     }
 }
 
-/// Parses `GET /status`.
+/// Parses the response to `GET /status`.
 ///
 /// # Errors
 /// When the JSON is not the status of a registry of this version.
@@ -303,7 +331,8 @@ pub fn read_status(value: Value) -> anyhow::Result<StatusResponse> {
         .context("cannot parse the registry's status; is it the same version as this binary?")
 }
 
-/// Returns the JSON-RPC address as this machine reaches it, if the registry knows it.
+/// Returns the JSON-RPC URL at which this machine reaches a node: the node's public URL if the
+/// registry knows one, and otherwise its `rpc_url`.
 pub fn url_of(node: &NodeStatus) -> &str {
     node.public_rpc_url.as_deref().unwrap_or(&node.rpc_url)
 }
@@ -313,13 +342,13 @@ pub fn url_of(node: &NodeStatus) -> &str {
 pub struct RegistryRefusal {
     /// The URL of the replica that answered.
     pub url: String,
-    /// The status.
+    /// The HTTP status.
     pub code: StatusCode,
-    /// The code of its problem document, if it sent one.
+    /// The code in the registry's problem document (its JSON error body), if it sent one.
     pub reason: Option<String>,
-    /// Its explanation.
+    /// The registry's explanation, or general advice if it sent no problem document.
     pub detail: String,
-    /// Whether the call was a command.
+    /// Whether the call was a command, which is sent only once.
     pub is_of_command: bool,
 }
 
@@ -328,13 +357,18 @@ impl fmt::Display for RegistryRefusal {
         let Self {
             url, code, detail, ..
         } = self;
-        if !(self.is_of_command || url == SOCKET_URL) || self.reason.is_none() {
+
+        let has_problem_document = self.reason.is_some();
+        let is_detail_enough = has_problem_document && (self.is_of_command || url == SOCKET_URL);
+        if !is_detail_enough {
             write!(f, "the registry at {url} returned {code}: ")?;
         }
         f.write_str(detail)?;
-        // A standby may have forwarded the command before the active replica failed.
+
+        // A server error does not prove that the command had no effect: a standby replica may have
+        // forwarded the command before the active replica failed.
         if self.is_of_command && code.is_server_error() {
-            write!(f, "\n{UNKNOWN_OUTCOME}")?;
+            write!(f, "\n{UNKNOWN_OUTCOME_ADVICE}")?;
         }
         Ok(())
     }
@@ -345,9 +379,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_remote_registry_is_restored_rather_than_started_again() {
+    fn an_unreachable_registry_suggests_a_new_chain_only_if_local() {
         let text = |url| {
-            unanswered(
+            explain_no_response(
                 &PrivateUrl::parse(url).unwrap(),
                 &SendError::Late,
                 &Method::GET,

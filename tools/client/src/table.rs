@@ -1,4 +1,4 @@
-//! Aligned columns.
+//! Text in aligned columns: tables, and lists of `name: value` lines.
 
 use std::fmt::Write as _;
 
@@ -13,23 +13,30 @@ pub fn plain(text: impl Into<String>) -> Cell {
 }
 
 /// Formats rows below their headings, each column as wide as its widest cell.
-pub fn render<const N: usize>(headings: [&str; N], rows: &[[Cell; N]], colours: bool) -> String {
-    let mut text = String::new();
+pub fn render<const N: usize>(
+    headings: [&str; N],
+    rows: &[[Cell; N]],
+    use_colours: bool,
+) -> String {
     let widths: Vec<usize> = (0..N)
         .map(|column| {
-            let cells = rows.iter().map(|row| row[column].0.chars().count());
-            cells.chain([headings[column].len()]).max().unwrap_or(0)
+            let cell_widths = rows.iter().map(|row| row[column].0.chars().count());
+            let heading_width = headings[column].len();
+            cell_widths.chain([heading_width]).max().unwrap_or(0)
         })
         .collect();
-    let headings = headings.map(|heading| (heading.to_owned(), Colour::Faint));
-    for cells in std::iter::once(&headings).chain(rows) {
-        let mut out = String::new();
-        for ((cell, colour), width) in cells.iter().zip(&widths) {
-            // Padded before it is painted: escape codes have no width.
+
+    let heading_row = headings.map(|heading| (heading.to_owned(), Colour::Faint));
+    let mut text = String::new();
+    for row in std::iter::once(&heading_row).chain(rows) {
+        let mut line = String::new();
+        for ((cell, colour), width) in row.iter().zip(&widths) {
+            // Pad before colouring, or the invisible escape codes would count towards the width.
             let padded = format!("{cell:<width$}");
-            let _ = write!(out, "{}  ", colour.paint(&padded, colours));
+            let _ = write!(line, "{}  ", colour.paint(&padded, use_colours));
         }
-        text.push_str(out.trim_end());
+
+        text.push_str(line.trim_end());
         text.push('\n');
     }
     text
@@ -37,8 +44,10 @@ pub fn render<const N: usize>(headings: [&str; N], rows: &[[Cell; N]], colours: 
 
 /// Formats `name: value` lines with aligned values.
 pub fn facts(lines: &[(&str, String)]) -> String {
-    let width = lines.iter().map(|(name, _)| name.chars().count()).max();
-    let width = width.unwrap_or(0) + 1;
+    let max_name_width = lines.iter().map(|(name, _)| name.chars().count()).max();
+    // Add one column for the colon.
+    let width = max_name_width.unwrap_or(0) + 1;
+
     let mut text = String::new();
     for (name, value) in lines {
         let name = format!("{name}:");
@@ -59,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn facts_stand_below_each_other() {
+    fn the_values_of_facts_are_aligned() {
         let text = facts(&[("a", "1".into()), ("long", "2".into())]);
         assert_eq!(text, "a:    1\nlong: 2\n");
     }

@@ -1,4 +1,4 @@
-//! The accounts of block 0: what flags and files say of them.
+//! Builds the accounts of block 0 from flags and files.
 
 use std::path::{Path, PathBuf};
 
@@ -46,9 +46,10 @@ pub struct AllocArgs {
     pub(super) wallet: WalletArgs,
 }
 
-/// Contracts that stand at one address on most chains, with the hash of their code there, as the sources of Optimism's
-/// `Preinstalls` have them. Arachnid's deterministic deployment proxy, Safe's singleton factory, Multicall3.
-const KNOWN_CODE: [(Address, B256); 3] = [
+/// Contracts that have the same address on most chains, with their code hashes as listed in
+/// Optimism's `Preinstalls`: Arachnid's deterministic deployment proxy, Safe's singleton factory
+/// and Multicall3.
+const KNOWN_CODE_HASHES: [(Address, B256); 3] = [
     (
         address!("4e59b44847b379578588920cA78FbF26c0B4956C"),
         b256!("2fa86add0aed31f33a762c9d88e807c475bd51d0f52bd0955754b2608f7e4989"),
@@ -70,20 +71,22 @@ const KNOWN_CODE: [(Address, B256); 3] = [
 pub(super) fn alloc(args: &AllocArgs) -> anyhow::Result<Map<String, Value>> {
     let mut alloc = Map::new();
     let mut add = |address: String, account: Value| -> anyhow::Result<()> {
-        let twice = alloc.insert(address.to_lowercase(), account).is_some();
+        let is_duplicate = alloc.insert(address.to_lowercase(), account).is_some();
         ensure!(
-            !twice,
+            !is_duplicate,
             Usage(format!(
                 "{address} appears twice in --dev, --fund, --alloc or --predeploy; specify it once"
             ))
         );
         Ok(())
     };
+
     if args.dev {
         for (address, account) in dev_alloc() {
             add(address, account)?;
         }
     }
+
     for text in &args.fund {
         let Some((address, amount)) = text.split_once('=') else {
             bail!(Usage(format!(
@@ -97,34 +100,40 @@ pub(super) fn alloc(args: &AllocArgs) -> anyhow::Result<Map<String, Value>> {
             json!({ "balance": format!("{:#x}", amount.0) }),
         )?;
     }
+
     if let Some(path) = &args.alloc {
-        for (address, account) in accounts("--alloc", path)? {
-            let address = match address.starts_with("0x") {
-                true => address,
-                false => format!("0x{address}"),
+        for (address, account) in read_accounts("--alloc", path)? {
+            let address = if address.starts_with("0x") {
+                address
+            } else {
+                format!("0x{address}")
             };
             add(address, account)?;
         }
     }
+
     for path in &args.predeploy {
-        for (address, contract) in accounts("--predeploy", path)? {
+        for (address, contract) in read_accounts("--predeploy", path)? {
             let address = read_address(&address)?;
             let account = predeploy(&address, contract)
                 .with_context(|| format!("--predeploy {}: {address}", path.display()))?;
             add(address.to_string(), account)?;
         }
     }
+
     let findings = review_accounts(&mut alloc);
     if let Some(refusal) = findings.iter().find(|finding| finding.is_refusal()) {
         bail!(Usage(refusal.to_string()));
     }
     super::warn_of(&findings);
+
     if let Some(selection) = args.standard_contracts {
         standard_contracts::add_to(&mut alloc, selection);
-        if selection == Selection::All
+
+        let has_standard_deployer = selection == Selection::All
             && alloc[&format!("{:#x}", CREATE2_DEPLOYER.address)]["code"]
-                == json!(CREATE2_DEPLOYER.code())
-        {
+                == json!(CREATE2_DEPLOYER.code());
+        if has_standard_deployer {
             super::warn_of_deployer();
         }
     }
@@ -132,7 +141,7 @@ pub(super) fn alloc(args: &AllocArgs) -> anyhow::Result<Map<String, Value>> {
 }
 
 /// Reads the accounts in a file, by address.
-fn accounts(option: &str, path: &Path) -> anyhow::Result<Map<String, Value>> {
+fn read_accounts(option: &str, path: &Path) -> anyhow::Result<Map<String, Value>> {
     let name = || format!("{option} {}", path.display());
     let text = axolotl_client::read_file(path, MAX_GENESIS_BYTES)?;
     let Value::Object(mut fields) = serde_json::from_str(&text).with_context(name)? else {
@@ -141,6 +150,9 @@ fn accounts(option: &str, path: &Path) -> anyhow::Result<Map<String, Value>> {
     if let Some(field) = repeated_key(&text)? {
         bail!("{}: `{field}` appears twice; keep one", name());
     }
+
+    // A genesis has `alloc`, and a state dump has `accounts`. A file with neither is itself the
+    // map of accounts.
     let accounts = match (fields.remove("alloc"), fields.remove("accounts")) {
         (Some(Value::Object(accounts)), None) => accounts,
         (None, Some(Value::Object(mut accounts))) => {
@@ -150,44 +162,47 @@ fn accounts(option: &str, path: &Path) -> anyhow::Result<Map<String, Value>> {
                 name()
             );
             for (address, account) in &mut accounts {
-                from_dump(account).with_context(|| format!("{}: {address}", name()))?;
+                strip_derived_fields(account).with_context(|| format!("{}: {address}", name()))?;
             }
             accounts
         }
         (None, None) => return Ok(fields),
         _ => bail!("{}: expected an object of accounts by address", name()),
     };
+
     if !fields.is_empty() {
-        let others: Vec<&str> = fields.keys().map(String::as_str).collect();
+        let unused_fields: Vec<&str> = fields.keys().map(String::as_str).collect();
         output::note(&format!(
             "warning: {}: only the accounts are used, not {}",
             name(),
-            others.join(", ")
+            unused_fields.join(", ")
         ));
     }
     Ok(accounts)
 }
 
-/// Removes what a state dump derives from an account. It shows whether the dump left code or storage out.
-fn from_dump(account: &mut Value) -> anyhow::Result<()> {
+/// Removes the fields that a state dump derives from an account, such as its hashes. Fails if a
+/// hash shows that the dump left out the account's code or storage.
+fn strip_derived_fields(account: &mut Value) -> anyhow::Result<()> {
     let account = account.as_object_mut().context("expected an object")?;
-    for (hash, empty, content) in [
+    for (hash_field, empty_hash, content) in [
         ("codeHash", KECCAK_EMPTY, "code"),
         ("root", EMPTY_ROOT_HASH, "storage"),
     ] {
         let hash = account
-            .remove(hash)
+            .remove(hash_field)
             .and_then(|hash| hash.as_str()?.parse::<B256>().ok());
         ensure!(
-            hash.is_none_or(|hash| hash == empty) || account.contains_key(content),
+            hash.is_none_or(|hash| hash == empty_hash) || account.contains_key(content),
             "the dump lacks this account's {content}; dump the state with it"
         );
     }
+
     account.retain(|name, _| !["address", "key"].contains(&name.as_str()));
     Ok(())
 }
 
-/// Returns the account of a contract, after its code was compared with the published hash.
+/// Checks a contract's code against its published hash, and returns the contract's account.
 fn predeploy(address: &Address, contract: Value) -> anyhow::Result<Value> {
     let Value::Object(mut account) = contract else {
         bail!("expected an object with the contract's `code`");
@@ -196,29 +211,33 @@ fn predeploy(address: &Address, contract: Value) -> anyhow::Result<Value> {
     let code = code.context("`code` is missing")?;
     let code: Bytes = code.parse().context("`code` is not hexadecimal with 0x")?;
     ensure!(!code.is_empty(), "`code` is empty");
-    let stated = match account.remove("codeHash") {
+
+    let stated_hash = match account.remove("codeHash") {
         None => None,
         Some(hash) => {
             let hash = hash.as_str().and_then(|hash| hash.parse::<B256>().ok());
             Some(hash.context("`codeHash` is not 32 bytes in hexadecimal")?)
         }
     };
-    let mut known = KNOWN_CODE.iter();
-    let known = known.find_map(|(known, hash)| (known == address).then_some(*hash));
+    let known_hash = KNOWN_CODE_HASHES
+        .iter()
+        .find_map(|(known_address, hash)| (known_address == address).then_some(*hash));
+
     let found = keccak256(&code);
-    let published = known.or(stated).with_context(|| {
+    let published_hash = known_hash.or(stated_hash).with_context(|| {
         format!(
             "the expected code hash is unknown. Compare the code's hash {found} with the one that its \
              authors publish, and add it as `codeHash`"
         )
     })?;
-    for expected in [Some(published), stated].into_iter().flatten() {
+    for expected in [Some(published_hash), stated_hash].into_iter().flatten() {
         ensure!(
             found == expected,
             "the code has the hash {found}, and the published one is {expected}: this is another contract or another \
              version of it"
         );
     }
+
     account.entry("balance").or_insert_with(|| "0x0".into());
     // EIP-161: a contract begins with nonce 1.
     account.entry("nonce").or_insert_with(|| "0x1".into());
@@ -232,7 +251,7 @@ mod tests {
     #[test]
     fn code_is_compared_with_the_published_hash() {
         // tests/clients/test_accounts.py has the contracts whose hashes are known.
-        let (known, other) = (KNOWN_CODE[0].0, Address::repeat_byte(7));
+        let (known, other) = (KNOWN_CODE_HASHES[0].0, Address::repeat_byte(7));
         let (code, hash) = ("0x5f5ff3", keccak256([0x5f, 0x5f, 0xf3]));
         let account = predeploy(&other, json!({ "code": code, "codeHash": hash })).unwrap();
         assert_eq!(

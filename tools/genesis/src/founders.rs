@@ -1,4 +1,4 @@
-//! Reads the argument of `--owner`: an owner itself, or the file in which a member has sent it.
+//! Reads the argument of `--owner`: either the owner itself, or a member's file that names it.
 
 use std::path::Path;
 
@@ -8,7 +8,8 @@ use axolotl_service::user_file;
 
 /// Limit on a member's file. The largest valid one, with every seat, has under 10 KiB.
 const MAX_FILE_BYTES: u64 = 64 << 10;
-/// The playbooks write this before the owner, so that the file's content is an argument too.
+/// The playbooks write this flag before the owner, so that the file's content can also be pasted
+/// into a command line.
 const FLAG: &str = "--owner";
 
 /// Reads `NAME,KEY,VALIDATOR`, or the file with that name.
@@ -22,7 +23,8 @@ pub fn read_founder(argument: &str) -> anyhow::Result<FoundingOwner> {
     } else {
         read_file(path)
     };
-    // The parser of the command line shows only the outermost error, so the causes go into its text.
+
+    // clap shows only the outermost error, so put the whole chain of causes into its text.
     founder.map_err(|error| anyhow!("{error:#}"))
 }
 

@@ -1,12 +1,13 @@
-//! `axolotl genesis import`: a template from the genesis of another client, and from its state in a dump or a running node.
+//! `axolotl genesis import`: builds a template from the genesis of another client, and from the old
+//! chain's state in a dump or a running node.
 //!
 //! ```text
 //! genesis ──reader──▶ fields ──translate──▶ settings and report ──▶ template ──▶ checked as `up` does
 //! its `alloc`, or a dump ──reader──▶ accounts, sorted on disk ──roots checked──▶ ┘
 //! ```
 //!
-//! This is the only place that gives foreign fields an effect. The template has only `axolotl.*` fields for them, so no
-//! node ever interprets one.
+//! This is the only place where the fields of other clients have an effect. They are translated to
+//! `axolotl.*` fields of the template, so no node ever interprets a foreign field.
 
 mod accounts;
 mod allow_lists;
@@ -151,7 +152,7 @@ pub struct ImportArgs {
 struct Options {
     /// Values that outrank those of the genesis.
     assignments: Vec<Assignment>,
-    /// Roles beside those of the allow lists.
+    /// Roles that the flags grant, in addition to those from the old chain's allow lists.
     members: Members,
     standard_contracts: Selection,
     at_block: Option<u64>,
@@ -160,13 +161,15 @@ struct Options {
     account_rules: Option<Address>,
     /// The last old blocks, if heights are kept.
     ancestry: Option<Ancestry>,
-    /// Chain ID of the old node, if one is asked.
+    /// The chain ID that the old node reports, if the import uses a node.
     old_chain_id: Option<u64>,
-    /// Whether the new chain gets another ID than that.
+    /// Whether the new chain's ID differs from the old node's. Such a trial import does not need
+    /// the old chain to be frozen.
     is_rehearsal: bool,
 }
 
 impl Options {
+    /// Makes the new chain continue the old block numbers after the head of `ancestry`.
     fn continue_after(&mut self, ancestry: Ancestry) {
         self.at_block = Some(ancestry.head.number);
         self.ancestry = Some(ancestry);
@@ -174,7 +177,7 @@ impl Options {
 }
 
 impl ImportArgs {
-    /// Connects to the node that a flag names.
+    /// Connects to the old node, if `--from-rpc` or `--keep-heights` names one.
     fn old_node(&self, progress: &ProgressBar) -> anyhow::Result<Option<OldNode>> {
         let (flag, url) = match (&self.from_rpc, &self.keep_heights) {
             (Some(_), Some(Some(_))) => bail!(Usage(
@@ -191,6 +194,7 @@ impl ImportArgs {
             )),
             (None, _) => return Ok(None),
         };
+
         let token_file = self.rpc_token_file.as_deref();
         self.connection
             .connect(flag, url, token_file, progress)
@@ -216,25 +220,27 @@ impl ImportArgs {
     }
 
     fn options(&self) -> anyhow::Result<Options> {
-        let floor = self.base_fee_floor.map(|floor| u64::try_from(floor.0));
-        let floor = floor
+        let base_fee_floor = self
+            .base_fee_floor
+            .map(|floor| u64::try_from(floor.0))
             .transpose()
             .map_err(|_| Usage("--base-fee-floor: not below 2^64 wei".to_owned()))?;
         let mut offline = json!({});
         self.offline.add_to(&mut offline);
-        let period = self
+        let period_ms = self
             .block_period
             .map(|period| u64::try_from(period.as_millis()).unwrap_or(u64::MAX));
+
         let mut assignments = Assignment::given([
             (
                 "--block-period",
                 "axolotl.timing.minBlockIntervalMs",
-                period.map(Value::from),
+                period_ms.map(Value::from),
             ),
             (
                 "--block-period",
                 "axolotl.timing.emptyBlockIntervalMs",
-                period.filter(|ms| *ms > 0).map(Value::from),
+                period_ms.filter(|ms| *ms > 0).map(Value::from),
             ),
             (
                 "--chain-id",
@@ -249,7 +255,7 @@ impl ImportArgs {
             (
                 "--base-fee-floor",
                 "axolotl.baseFeeFloor",
-                floor.map(Value::from),
+                base_fee_floor.map(Value::from),
             ),
             (
                 "--osaka-time",
@@ -279,6 +285,7 @@ impl ImportArgs {
             ),
         ]);
         assignments.extend(self.parameters.assignments(&self.wallet)?);
+
         Ok(Options {
             assignments,
             members: self.permissions.members(&self.wallet)?,
@@ -294,8 +301,8 @@ impl ImportArgs {
 /// A file that is read once.
 struct Input<'a> {
     name: String,
-    /// Its size, or 0 for a pipe.
-    bytes: u64,
+    /// 0 for a pipe.
+    size_bytes: u64,
     content: Box<dyn Read + 'a>,
 }
 
@@ -306,7 +313,7 @@ impl<'a> Input<'a> {
         let file = File::open(path).with_context(|| name.clone())?;
         Ok(Self {
             name,
-            bytes: file.metadata()?.len(),
+            size_bytes: file.metadata()?.len(),
             content: Box::new(file),
         })
     }
@@ -314,60 +321,66 @@ impl<'a> Input<'a> {
     fn of_bytes(bytes: &'a [u8]) -> Self {
         Self {
             name: "input".to_owned(),
-            bytes: bytes.len() as u64,
+            size_bytes: bytes.len() as u64,
             content: Box::new(bytes),
         }
     }
 
-    /// Returns its first bytes, which stay to be read.
-    fn peek(&mut self, bytes: u64) -> anyhow::Result<Vec<u8>> {
-        let (mut rest, mut first) = (
-            mem::replace(&mut self.content, Box::new(io::empty())),
-            Vec::new(),
-        );
+    /// Returns the first bytes of the file without consuming them.
+    fn peek(&mut self, max_bytes: u64) -> anyhow::Result<Vec<u8>> {
+        let mut rest = mem::replace(&mut self.content, Box::new(io::empty()));
+        let mut prefix = Vec::new();
         rest.by_ref()
-            .take(bytes)
-            .read_to_end(&mut first)
+            .take(max_bytes)
+            .read_to_end(&mut prefix)
             .with_context(|| self.name.clone())?;
-        self.content = Box::new(Cursor::new(first.clone()).chain(rest));
-        Ok(first)
+
+        // A pipe cannot seek back, so put the prefix in front of the unread rest.
+        self.content = Box::new(Cursor::new(prefix.clone()).chain(rest));
+        Ok(prefix)
     }
 
-    /// Returns its text, and shows how much was read.
+    /// Returns a reader of the decoded text, which advances `progress` as it is read.
     fn text(&mut self, progress: &ProgressBar) -> impl Read {
-        begin(progress, "reading", self.bytes);
+        begin(progress, "reading", self.size_bytes);
         user_file::decoded(progress.wrap_read(&mut self.content))
     }
 }
 
-/// Shows the next step.
+/// Restarts the progress bar for a step with `length` units of work.
 pub(crate) fn begin(progress: &ProgressBar, step: &'static str, length: u64) {
     progress.reset();
     progress.set_length(length);
     progress.set_message(step);
 }
 
-/// Writes a template, and prints the report. After an error no file is left, except a download that can resume.
+/// Writes a template, and prints the report. An error leaves no file behind, except a download that
+/// can resume.
 ///
 /// # Errors
-/// When an input is wrong or incomplete, the chain would be less protected than the old one, or nodes would refuse it.
+/// When an input is wrong or incomplete, the chain would be less protected than the old one, or
+/// nodes would refuse the template.
 pub(super) fn run(args: &ImportArgs) -> anyhow::Result<()> {
-    let (out, (report, warnings)) = (&args.out, import(args)?);
+    let out = &args.out;
+    let (report, warnings) = import(args)?;
     if args.standard_contracts == Some(Selection::All) {
         warn_of_deployer();
     }
+
     if args.output.json {
         let mut document = serde_json::to_value(&report)?;
         document["template"] = json!(out.to_string_lossy());
         document["warnings"] = json!(warnings);
         return output::print_json(&document);
     }
+
     output::print(&report.to_string())?;
     warn_of(&warnings);
     output::note(&format!(
         "\n{}",
         args.offline.next_step(out, report.chain_id)
     ));
+
     let remember = "into chain.env, and start with `--config chain.env`. `axolotl up` remembers that file, but no variables";
     match (&report.history, report.old_head) {
         (Some(copy), _) => output::note(&format!(
@@ -388,7 +401,7 @@ pub(super) fn run(args: &ImportArgs) -> anyhow::Result<()> {
 /// Writes the template, and returns the report and the warnings.
 fn import(args: &ImportArgs) -> anyhow::Result<(Report, Vec<String>)> {
     let out = &args.out;
-    let check_new = || {
+    let check_out_is_new = || {
         ensure!(
             out.symlink_metadata().is_err(),
             "cannot write {}: it must not exist yet; specify another file",
@@ -396,23 +409,29 @@ fn import(args: &ImportArgs) -> anyhow::Result<(Report, Vec<String>)> {
         );
         Ok(())
     };
-    check_new()?;
+    check_out_is_new()?;
+
     let mut options = args.options()?;
     let genesis = args.file.as_deref().map(Input::open).transpose()?;
     let mut dump = args.state.as_deref().map(Input::open).transpose()?;
     let new_bar = || output::long_bar(0).with_finish(ProgressFinish::AndClear);
     let progress = new_bar();
+
     let node = args.old_node(&progress)?;
     if let Some(node) = &node {
         options.old_chain_id = Some(node.chain_id);
         options.is_rehearsal = args.chain_id.is_some_and(|id| id != node.chain_id);
     }
-    let frozen = node.as_ref().filter(|_| !options.is_rehearsal);
-    if let Some(node) = frozen {
+
+    // Unless this is a rehearsal, the old chain must be frozen, or transactions would be lost.
+    let frozen_node = node.as_ref().filter(|_| !options.is_rehearsal);
+    if let Some(node) = frozen_node {
         node.check_synced()?;
     }
-    let copier = node.as_ref().zip(args.history.as_deref());
-    let mut copier = copier
+
+    let mut copier = node
+        .as_ref()
+        .zip(args.history.as_deref())
         .map(|(node, directory)| Copier::open(node, directory))
         .transpose()?;
     if let Some(dump) = &mut dump
@@ -420,13 +439,18 @@ fn import(args: &ImportArgs) -> anyhow::Result<(Report, Vec<String>)> {
     {
         options.continue_after(ancestry);
     }
+
     let scratch = out.with_file_name(".");
     let cannot_write = || format!("cannot write {}", out.display());
+
+    // The last step for every source of the state: check the finished template at `partial`, copy
+    // or check the old blocks, and give the template its final name.
     let mut publish = |partial: &Path, mut report: Report| {
         progress.finish_and_clear();
         let warnings = read_template_in(partial, &scratch)?.for_new_chain()?;
         let mut warnings = Vec::from_iter(warnings.iter().map(ToString::to_string));
         warnings.extend(report.unknown_settings());
+
         if let Some((copier, head)) = copier.as_mut().zip(report.old_head) {
             report.history = Some(copier.copy_up_to(head, &new_bar())?);
         } else if let Some((node, head)) = node.as_ref().zip(report.old_head) {
@@ -436,8 +460,9 @@ fn import(args: &ImportArgs) -> anyhow::Result<(Report, Vec<String>)> {
                 report.first_transaction,
             )?);
         }
-        // Last of all, to see the transactions that arrived during the import.
-        if let Some((node, head)) = frozen.zip(report.old_head)
+
+        // Check the freeze last, to catch transactions that arrived during the import.
+        if let Some((node, head)) = frozen_node.zip(report.old_head)
             && node.check_frozen(head.number, head.hash, &new_bar())? > 0
         {
             warnings.push(format!(
@@ -446,15 +471,17 @@ fn import(args: &ImportArgs) -> anyhow::Result<(Report, Vec<String>)> {
                 head.number
             ));
         }
-        check_new()?;
+
+        check_out_is_new()?;
         fs::rename(partial, out).with_context(cannot_write)?;
         anyhow::Ok((report, warnings))
     };
+
     if let (Some(node), None) = (&node, &dump) {
         let mut download = Download::open(node, out, &progress)?;
         let outcome = download
             .import(genesis, &mut options)
-            .and_then(|report| publish(&download.template(), report));
+            .and_then(|report| publish(&download.template_path(), report));
         if let Err(error) = download.close(outcome.as_ref().err(), options.is_rehearsal) {
             output::note(&format!("warning: {error}"));
         }
@@ -491,7 +518,8 @@ fn write_template(
     Ok(report)
 }
 
-/// Translates the genesis, and checks all that needs no dump, which may take minutes to read.
+/// Translates the genesis, and runs every check that does not need the dump. A wrong setting then
+/// fails early, because reading the dump may take minutes.
 fn read_settings(
     mut genesis: Option<Input<'_>>,
     has_dump: bool,
@@ -507,22 +535,25 @@ fn read_settings(
         Some(document) if has_dump && own::is_own(&document) => own::translate(document, options)?,
         other => Translation::of(other.map(Fields::of).transpose()?, options, has_dump)?,
     };
+
     if let (Some(Client::Besu), Some(account)) = (translation.report.client, accounts.decimal_nonce)
     {
         return Err(SettingFault::Nonce(account).into());
     }
     accounts.contracts.check(options, &mut translation.report)?;
+
+    // Validate the settings as a template without accounts. Turn off the two features that need
+    // accounts: permissions need an administrator, and account rules need their contract.
     let mut probe = translation.settings.clone();
     probe["alloc"] = json!({});
-    // Permissions need an administrator among the accounts.
     probe["axolotl"]["permissions"] = false.into();
-    // Account rules need their contract there.
     super::parameters::set(&mut probe, super::parameters::ACCOUNT_RULES, Value::Null);
     let spec = TemplateFile::read(&probe.to_string(), now())?.spec;
     Ok((translation, spec))
 }
 
-/// Writes the template for a genesis, a dump, or both. Files for sorting go to the directory `scratch`.
+/// Writes the template for a genesis, a dump, or both. Temporary files for sorting go to the
+/// directory `scratch`.
 fn convert(
     genesis: Option<Input<'_>>,
     mut dump: Option<Input<'_>>,
@@ -532,40 +563,53 @@ fn convert(
     progress: &ProgressBar,
 ) -> anyhow::Result<Report> {
     let mut accounts = Accounts::new(scratch);
-    let mut name = genesis.as_ref().map(|genesis| genesis.name.clone());
+    // The name of the file that was read last, which errors are attributed to.
+    let mut file_name = genesis.as_ref().map(|genesis| genesis.name.clone());
     let (translation, spec) =
         read_settings(genesis, dump.is_some(), options, &mut accounts, progress)
-            .map_err(|error| in_file(error, name.as_deref()))?;
+            .map_err(|error| in_file(error, file_name.as_deref()))?;
     let Translation {
         mut settings,
         mut allow_lists,
         mut report,
     } = translation;
 
-    let mut root = None;
+    let mut stated_root = None;
     if let Some(dump) = &mut dump {
-        name = Some(dump.name.clone());
-        let read = reader::dump(dump.text(progress), &mut accounts);
-        root = read.map_err(|error| in_file(error, name.as_deref()))?;
-        let checked = accounts.contracts.check(options, &mut report);
-        checked.map_err(|fault| in_file(fault.into(), name.as_deref()))?;
+        file_name = Some(dump.name.clone());
+        stated_root = reader::dump(dump.text(progress), &mut accounts)
+            .map_err(|error| in_file(error, file_name.as_deref()))?;
+        accounts
+            .contracts
+            .check(options, &mut report)
+            .map_err(|fault| in_file(fault.into(), file_name.as_deref()))?;
     }
+
     let mut writer = TemplateWriter::begin(out)?;
     let keeps_lists_in_state =
         matches!(report.client, Some(Client::PolygonEdge | Client::SubnetEvm));
     let lists = (keeps_lists_in_state && dump.is_some()).then_some(&mut allow_lists);
-    let written = accounts.write(&mut writer, root, lists, options, &mut report, progress);
-    let (missing, system) = written.map_err(|fault| in_file(fault.into(), name.as_deref()))?;
-    for contract in missing {
+    let (missing_contracts, system_accounts) = accounts
+        .write(
+            &mut writer,
+            stated_root,
+            lists,
+            options,
+            &mut report,
+            progress,
+        )
+        .map_err(|fault| in_file(fault.into(), file_name.as_deref()))?;
+    for contract in missing_contracts {
         writer.account(&contract.address, &contract.account())?;
     }
 
     if report.client == Some(Client::Axolotl) {
-        system.apply(&spec, options, &mut settings, &mut report)?;
+        system_accounts.apply(&spec, options, &mut settings, &mut report)?;
     }
     if report.client == Some(Client::SubnetEvm) && report.state.root_checked {
-        allow_lists.keep_those_in_state(&mut report);
+        allow_lists.drop_lists_absent_from_state(&mut report);
     }
+
     let mut members = allow_lists.members(&mut report);
     members.extend(options.members.clone());
     if members != Members::default() {
@@ -583,12 +627,14 @@ fn convert(
         settings["axolotl"]["permissions"] = true.into();
         report.roles(&members);
     }
+
     if settings["axolotl"]["baseFeeFloor"] == 0 {
         report.note_free_gas();
     }
     if dump.is_none() {
         report.differs("alloc", Reason::GenesisState);
     }
+
     writer.finish(&settings)?;
     Ok(report)
 }
@@ -601,8 +647,8 @@ pub(crate) fn for_each_key(
 ) -> anyhow::Result<()> {
     let mut input = Input::open(template)?;
     let mut accounts = Accounts::new(&std::env::temp_dir());
-    let read = reader::genesis(input.text(progress), &mut accounts, false);
-    read.map_err(|error| in_file(error, Some(&input.name)))?;
+    reader::genesis(input.text(progress), &mut accounts, false)
+        .map_err(|error| in_file(error, Some(&input.name)))?;
 
     accounts.for_each(|entry| {
         match entry {
@@ -613,6 +659,7 @@ pub(crate) fn for_each_key(
     })
 }
 
+/// Adds the name of the file, if there is one, to an error.
 fn in_file(error: anyhow::Error, name: Option<&str>) -> anyhow::Error {
     match name {
         Some(name) => error.context(name.to_owned()),
@@ -633,7 +680,9 @@ pub mod fuzzing {
             assignments: Assignment::given([("--chain-id", "config.chainId", Some(1.into()))]),
             ..Options::default()
         };
-        let (genesis, dump) = (genesis.map(Input::of_bytes), dump.map(Input::of_bytes));
+        let genesis = genesis.map(Input::of_bytes);
+        let dump = dump.map(Input::of_bytes);
+
         let mut template = Vec::new();
         let Ok(report) = convert(
             genesis,
@@ -645,6 +694,7 @@ pub mod fuzzing {
         ) else {
             return false;
         };
+
         let repeated = repeated_key(&String::from_utf8_lossy(&template));
         assert!(
             matches!(repeated, Ok(None)),

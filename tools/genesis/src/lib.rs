@@ -147,10 +147,9 @@ pub struct OfflineArgs {
 }
 
 fn fault_model(text: &str) -> Result<FaultModel, &'static str> {
-    let named = FaultModel::NAMES
+    FaultModel::NAMES
         .iter()
-        .find(|(name, _)| name.eq_ignore_ascii_case(text));
-    named
+        .find(|(name, _)| name.eq_ignore_ascii_case(text))
         .map(|(_, model)| *model)
         .ok_or("expected crash or byzantine")
 }
@@ -159,15 +158,16 @@ impl OfflineArgs {
     /// Returns how to start the chain of a template with these keys.
     fn next_step(&self, template: &Path, chain_id: u64) -> String {
         let file = template.display();
-        match self.owners.is_empty() {
-            true => format!(
+        if self.owners.is_empty() {
+            format!(
                 "{file} is the genesis of chain {chain_id}. Start it with `axolotl up --genesis {file}`, and add --docker \
                  for containers. For several machines, see docs/production.md"
-            ),
-            false => format!(
+            )
+        } else {
+            format!(
                 "{file} is the genesis of chain {chain_id}. Start its registry with RUNTIME=none and \
                  GENESIS_TEMPLATE_FILE={file}; each owner then starts its own validators"
-            ),
+            )
         }
     }
 
@@ -175,16 +175,16 @@ impl OfflineArgs {
     fn add_to(&self, axolotl: &mut Value) {
         if !self.owners.is_empty() {
             axolotl["owners"] = json!(self.owners);
-            let (model, seats) = (
-                self.fault_model.unwrap_or_default(),
-                self.owners.iter().map(|owner| owner.validators.len()).sum(),
-            );
+            let model = self.fault_model.unwrap_or_default();
             axolotl["faultModel"] = json!(model);
+
+            let seats = self.owners.iter().map(|owner| owner.validators.len()).sum();
             let rule = serde_json::from_value(axolotl["quorum"].clone()).unwrap_or_default();
             if let Some(warning) = model.warning(rule, seats) {
                 output::note(&format!("warning: {warning}"));
             }
         }
+
         if self.offline_keys.is_empty() {
             return;
         }
@@ -267,10 +267,12 @@ impl Rule {
     }
 }
 
-/// Returns the time, seconds since 1970.
+/// Returns the current Unix time in seconds.
 pub(crate) fn now() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    since.unwrap_or_default().as_secs()
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default()
+        .as_secs()
 }
 
 /// Arguments of `axolotl genesis show` and `check`.
@@ -293,84 +295,96 @@ pub fn run(args: GenesisArgs) -> anyhow::Result<ExitCode> {
         GenesisCommand::Template(args) => template::run(*args)?,
         GenesisCommand::Import(args) => import::run(&args)?,
         GenesisCommand::Verify(args) => return verify::run(&args),
-        GenesisCommand::Show(args) => match read_either(&args.file, Purpose::ExistingChain)? {
-            Either::Template(template) => show_template(&template, &args)?,
-            Either::Genesis(spec, funds) if args.output.json => {
-                output::print_json(&summary(&spec, &funds))?;
-            }
-            Either::Genesis(spec, funds) => output::print(&render(&spec, &funds))?,
-        },
-        GenesisCommand::Check(args) => match read_either(&args.file, Purpose::NewChain)? {
-            Either::Template(template) => {
-                let warnings = template
-                    .for_new_chain()
-                    .with_context(|| args.file.display().to_string())?;
-                check(
-                    &template.spec,
-                    &template.params,
-                    true,
-                    warnings.iter().map(ToString::to_string).collect(),
-                    &args,
-                )?;
-            }
-            Either::Genesis(spec, _) => {
-                let findings = findings_in(spec.genesis.value());
-                let params = spec.genesis_params();
-                let slow = check_execution_time(&params, &spec.genesis.axolotl().timing).err();
-                let warnings = findings.iter().map(ToString::to_string);
-                check(
-                    &spec,
-                    &params,
-                    false,
-                    warnings.chain(slow.map(|slow| slow.to_string())).collect(),
-                    &args,
-                )?;
-            }
-        },
+        GenesisCommand::Show(args) => show(&args)?,
+        GenesisCommand::Check(args) => check(&args)?,
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// What a genesis is read for. Only an existing chain is exempt from the checks that release 0.1 lacked.
+/// Runs `axolotl genesis show`.
+fn show(args: &FileArgs) -> anyhow::Result<()> {
+    match read_either(&args.file, Purpose::ExistingChain)? {
+        GenesisOrTemplate::Template(template) => show_template(&template, args),
+        GenesisOrTemplate::Genesis(spec, funds) => show_genesis(&spec, &funds, args.output.json),
+    }
+}
+
+/// Runs `axolotl genesis check`.
+fn check(args: &FileArgs) -> anyhow::Result<()> {
+    match read_either(&args.file, Purpose::NewChain)? {
+        GenesisOrTemplate::Template(template) => {
+            let findings = template
+                .for_new_chain()
+                .with_context(|| args.file.display().to_string())?;
+            let warnings = findings.iter().map(ToString::to_string).collect();
+            print_check_result(&template.spec, &template.params, true, warnings, args)
+        }
+        GenesisOrTemplate::Genesis(spec, _) => {
+            let findings = findings_in(spec.genesis.value());
+            let params = spec.genesis_params();
+            let too_slow = check_execution_time(&params, &spec.genesis.axolotl().timing).err();
+            let warnings = findings
+                .iter()
+                .map(ToString::to_string)
+                .chain(too_slow.map(|slow| slow.to_string()))
+                .collect();
+            print_check_result(&spec, &params, false, warnings, args)
+        }
+    }
+}
+
+/// What a genesis is read for. Only an existing chain is exempt from the checks that release 0.1
+/// lacked.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Purpose {
     NewChain,
     ExistingChain,
 }
 
-/// A file with or without validators.
-enum Either {
+/// The content of a file: a genesis, or a template, which has no validators yet.
+enum GenesisOrTemplate {
     Template(Box<TemplateFile>),
     Genesis(Arc<ChainSpec>, Funds),
 }
 
-/// Reads a genesis or a template. A pipe is read once.
-fn read_either(path: &Path, purpose: Purpose) -> anyhow::Result<Either> {
+/// Reads a genesis or a template. A small file is read only once, so `path` may be a pipe.
+fn read_either(path: &Path, purpose: Purpose) -> anyhow::Result<GenesisOrTemplate> {
     let (spec, funds) = if is_large(path) {
         if has_validators(path) == Some(false) {
-            return Ok(Either::Template(read_template(path)?.into()));
+            return Ok(GenesisOrTemplate::Template(read_template(path)?.into()));
         }
         read_for(path, purpose)?
     } else {
         let text = axolotl_client::read_file(path, MAX_GENESIS_BYTES)?;
-        if serde_json::from_str::<Value>(&text)
-            .is_ok_and(|document| document.pointer("/axolotl/validators").is_none())
-        {
+        let is_template = serde_json::from_str::<Value>(&text)
+            .is_ok_and(|document| document.pointer("/axolotl/validators").is_none());
+        if is_template {
             let template =
                 TemplateFile::read(&text, now()).with_context(|| path.display().to_string())?;
-            return Ok(Either::Template(template.into()));
+            return Ok(GenesisOrTemplate::Template(template.into()));
         }
         parse(path, &text, purpose)?
     };
-    Ok(Either::Genesis(spec, funds))
+    Ok(GenesisOrTemplate::Genesis(spec, funds))
 }
 
-/// Prints what a template decides. Validators, hashes and time are known only once a chain is formed from it.
+/// Prints the summary of a genesis, as JSON or as text.
+fn show_genesis(spec: &ChainSpec, funds: &Funds, as_json: bool) -> anyhow::Result<()> {
+    if as_json {
+        output::print_json(&summary(spec, funds))
+    } else {
+        output::print(&render(spec, funds))
+    }
+}
+
+/// Prints what a template decides. Validators, hashes and time are known only once a chain is
+/// formed from the template.
 fn show_template(template: &TemplateFile, args: &FileArgs) -> anyhow::Result<()> {
     let spec = &template.spec;
     // The accounts of a large template are not in memory.
-    let funds = (!is_large(&args.file)).then(|| funded(spec));
+    let funds = (!is_large(&args.file)).then(|| total_funds(spec));
     let params = axolotl_common::params::ChainParams::of_genesis(&spec.genesis);
+
     if args.output.json {
         let axolotl = spec.genesis.axolotl();
         return output::print_json(&json!({
@@ -385,6 +399,7 @@ fn show_template(template: &TemplateFile, args: &FileArgs) -> anyhow::Result<()>
             "params": params,
         }));
     }
+
     let params: Vec<_> = params
         .entries()
         .into_iter()
@@ -419,13 +434,15 @@ pub fn read_template(path: &Path) -> anyhow::Result<TemplateFile> {
     read_template_in(path, &env::temp_dir())
 }
 
-/// As [`read_template`]; the accounts of a large one are sorted in the directory `scratch`.
+/// Reads a template like [`read_template`]. The accounts of a large template are sorted in the
+/// directory `scratch`.
 fn read_template_in(path: &Path, scratch: &Path) -> anyhow::Result<TemplateFile> {
     if is_large(path) {
         let _spinner = output::spinner("checking the accounts of the template")
             .with_finish(ProgressFinish::AndClear);
         return Ok(read_large_template(path, scratch, now())?);
     }
+
     let text = axolotl_client::read_file(path, MAX_TEMPLATE_BYTES as u64)?;
     ensure!(
         !text.trim().is_empty(),
@@ -435,12 +452,13 @@ fn read_template_in(path: &Path, scratch: &Path) -> anyhow::Result<TemplateFile>
     TemplateFile::read(&text, now()).with_context(|| path.display().to_string())
 }
 
-/// Reads a chain's genesis, or the summary that stands for one with many accounts.
+/// Reads a chain's genesis, or the summary that replaces a genesis with many accounts.
 pub fn read_served(text: &[u8]) -> anyhow::Result<GenesisDocument> {
     Ok(GenesisSummary::or_document(text)?.0)
 }
 
-/// Prints the limit of `--standard-contracts`, which no later change can lift.
+/// Warns that Foundry refuses the CREATE2 deployer of `--standard-contracts`. No later change to
+/// the chain can lift this limitation.
 pub fn warn_of_deployer() {
     output::note(
         "warning: `forge script` refuses this CREATE2 deployer for `new C{salt: s}()`, because it compares the code hash; \
@@ -456,7 +474,7 @@ pub fn warn_of(findings: &[impl std::fmt::Display]) {
 }
 
 /// Prints the result of a check. A template has no hashes yet.
-fn check(
+fn print_check_result(
     spec: &ChainSpec,
     params: &ChainParams,
     is_template: bool,
@@ -468,6 +486,7 @@ fn check(
     let block_hash = (!is_template).then(|| spec.genesis_block.header.hash_slow());
     let executable = executable_gas(timing, params.block_period());
     let record = spec.block_limits().largest_record();
+
     if args.output.json {
         output::print_json(&json!({
             "file": args.file,
@@ -529,9 +548,7 @@ fn check(
                 ),
             ),
         ]))?;
-        for warning in warnings {
-            output::note(&format!("warning: {warning}"));
-        }
+        warn_of(&warnings);
     }
     Ok(())
 }
@@ -544,10 +561,10 @@ fn warn_of_slow_blocks(spec: &ChainSpec) {
     }
 }
 
-/// Why a text names no validator.
+/// Why a text is not a valid `LABEL,KEY,VOLUME` of a validator.
 #[derive(Debug, thiserror::Error)]
 pub enum MemberFault {
-    /// It does not have three parts.
+    /// The text does not have three parts.
     #[error("expected LABEL,KEY,VOLUME: `axolotl keys show` prints it")]
     Parts,
     /// A part cannot be read.
@@ -557,9 +574,11 @@ pub enum MemberFault {
 
 /// Reads the key of a node, or its peer id.
 pub fn read_node_key(key: &str) -> Result<PublicKey, ParseIdError> {
-    match key.starts_with("12D3") {
-        true => PublicKey::from_peer_id(key),
-        false => key.parse(),
+    let is_peer_id = key.starts_with("12D3");
+    if is_peer_id {
+        PublicKey::from_peer_id(key)
+    } else {
+        key.parse()
     }
 }
 
@@ -578,8 +597,8 @@ pub fn read_validator(text: &str) -> Result<Member, MemberFault> {
     })
 }
 
-/// Reads and checks a document as a node does at its start. All faults of a small one are named; a large one is read as a
-/// stream, which ends at the first fault.
+/// Reads and checks a genesis as a node does at startup. For a small file, the error names all
+/// faults. A large file is read as a stream, which stops at the first fault.
 pub fn read(path: &Path) -> anyhow::Result<(Arc<ChainSpec>, Funds)> {
     read_for(path, Purpose::ExistingChain)
 }
@@ -594,20 +613,21 @@ fn read_for(path: &Path, purpose: Purpose) -> anyhow::Result<(Arc<ChainSpec>, Fu
         let spec = ChainSpec::with_state_root(head.document, head.state_root);
         return Ok((spec.with_context(name)?, head.funds));
     }
-    parse(
-        path,
-        &axolotl_client::read_file(path, MAX_GENESIS_BYTES)?,
-        purpose,
-    )
+
+    let text = axolotl_client::read_file(path, MAX_GENESIS_BYTES)?;
+    parse(path, &text, purpose)
 }
 
 fn parse(path: &Path, text: &str, purpose: Purpose) -> anyhow::Result<(Arc<ChainSpec>, Funds)> {
     let name = || path.display().to_string();
     let document = GenesisDocument::parse(text.as_bytes()).with_context(name)?;
+
+    // An existing chain with a legacy genesis must keep working, so it skips the stricter checks.
     let is_exempt = purpose == Purpose::ExistingChain && document.is_legacy();
-    let spec = match is_exempt {
-        true => ChainSpec::of_existing_chain(document).with_context(name)?.0,
-        false => spec_of(document).with_context(name)?,
+    let spec = if is_exempt {
+        ChainSpec::of_existing_chain(document).with_context(name)?.0
+    } else {
+        spec_of(document).with_context(name)?
     };
     if !is_exempt && let Some(field) = axolotl_common::json::repeated_key(text)? {
         anyhow::bail!(
@@ -615,7 +635,8 @@ fn parse(path: &Path, text: &str, purpose: Purpose) -> anyhow::Result<(Arc<Chain
             name()
         );
     }
-    let funds = funded(&spec);
+
+    let funds = total_funds(&spec);
     Ok((spec, funds))
 }
 
@@ -623,10 +644,12 @@ fn spec_of(document: GenesisDocument) -> anyhow::Result<Arc<ChainSpec>> {
     Ok(ChainSpec::from_document(document)?.0)
 }
 
+/// Runs `axolotl genesis make`.
 fn make(args: &MakeArgs) -> anyhow::Result<()> {
     let mut alloc = alloc::alloc(&args.alloc)?;
     let chain_id = args.chain_id.unwrap_or(DEV_CHAIN_ID);
     let timestamp = args.timestamp.unwrap_or_else(now);
+
     let mut axolotl = json!({
         "validators": args.validators,
         "quorum": args.quorum.rule(),
@@ -646,8 +669,9 @@ fn make(args: &MakeArgs) -> anyhow::Result<()> {
     args.offline.add_to(&mut axolotl);
     args.permissions
         .add_to(&mut alloc, &mut axolotl, &args.alloc.wallet)?;
-    // Read and written once, so that the document contains the defaults and no later version of a program can
-    // read it differently.
+
+    // Parse the document and serialise its `axolotl` object again. That writes out the defaults, so
+    // that no later release can read the document differently.
     let mut value = json!({
         "config": chain_config(chain_id),
         "timestamp": format!("{timestamp:#x}"),
@@ -665,12 +689,10 @@ fn make(args: &MakeArgs) -> anyhow::Result<()> {
         None => output::print(&text)?,
         Some(path) => {
             create_exclusive(path, text.as_bytes(), 0o644)?;
-            match args.output.json {
-                true => output::print_json(&summary(&spec, &funded(&spec)))?,
-                false => output::print(&render(&spec, &funded(&spec)))?,
-            }
+            show_genesis(&spec, &total_funds(&spec), args.output.json)?;
         }
     }
+
     if args.alloc.dev {
         output::note(
             "warning: the keys of the development accounts are public; never put value on this chain",
@@ -689,8 +711,8 @@ fn make(args: &MakeArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns the accounts of a document in memory, in sum.
-fn funded(spec: &ChainSpec) -> Funds {
+/// Counts the funded accounts of a genesis that is in memory, and sums their balances.
+fn total_funds(spec: &ChainSpec) -> Funds {
     let accounts = spec.genesis.value().get("alloc").and_then(Value::as_object);
     let balance = |account: &Value| -> Option<U256> {
         match &account["balance"] {
@@ -699,22 +721,24 @@ fn funded(spec: &ChainSpec) -> Funds {
             _ => None,
         }
     };
-    let mut funds = Funds::default();
-    for amount in accounts
+    let balances = accounts
         .into_iter()
         .flatten()
-        .filter_map(|(_, account)| balance(account))
-    {
+        .filter_map(|(_, account)| balance(account));
+
+    let mut funds = Funds::default();
+    for amount in balances {
         funds.accounts += usize::from(!amount.is_zero());
         funds.wei = funds.wei.saturating_add(amount);
     }
     funds
 }
 
+/// Returns the summary of a genesis as JSON.
 fn summary(spec: &ChainSpec, funds: &Funds) -> Value {
     let axolotl = spec.genesis.axolotl();
     let Funds { accounts, wei, .. } = *funds;
-    let n = axolotl.validators.len();
+    let validator_count = axolotl.validators.len();
     json!({
         "chain_id": spec.chain.id,
         "origin": spec.origin(),
@@ -723,11 +747,11 @@ fn summary(spec: &ChainSpec, funds: &Funds) -> Value {
         "timestamp": spec.genesis_block.header.timestamp,
         "gas_limit": spec.gas_limit,
         "quorum_rule": axolotl.quorum_rule,
-        "quorum": axolotl.quorum_rule.quorum(n),
+        "quorum": axolotl.quorum_rule.quorum(validator_count),
         "authority_key": axolotl.authority_key,
         "offline_keys": axolotl.offline_keys,
         "owners": axolotl.owners,
-            "fault_model": axolotl.fault_model,
+        "fault_model": axolotl.fault_model,
         "change_delay_ms": axolotl.change_delay().as_millis() as u64,
         "funded_accounts": accounts,
         "funded_wei": wei.to_string(),
@@ -740,24 +764,28 @@ fn summary(spec: &ChainSpec, funds: &Funds) -> Value {
     })
 }
 
+/// Returns the summary of a genesis as text.
 fn render(spec: &ChainSpec, funds: &Funds) -> String {
     let axolotl = spec.genesis.axolotl();
     let header = &spec.genesis_block.header;
-    let n = axolotl.validators.len();
+    let validator_count = axolotl.validators.len();
     let Funds { accounts, wei, .. } = *funds;
     let time = UNIX_EPOCH.checked_add(std::time::Duration::from_secs(header.timestamp));
-    let rule = match axolotl.quorum_rule {
-        QuorumRule::Byzantine => format!("{} may be Byzantine", (n - 1) / 3),
+
+    let fault_tolerance = match axolotl.quorum_rule {
+        QuorumRule::Byzantine => format!("{} may be Byzantine", (validator_count - 1) / 3),
         QuorumRule::Majority => "none may be Byzantine".to_owned(),
     };
     let authority = axolotl.authority_key.map_or(
         "none: the validators are fixed permanently".to_owned(),
         |key| key.to_string(),
     );
-    let offline = axolotl.offline_keys.as_ref();
-    let offline = offline.map_or("none".to_owned(), |offline| {
-        format!("{} of {} decide", offline.threshold, offline.keys.len())
-    });
+    let offline = axolotl
+        .offline_keys
+        .as_ref()
+        .map_or("none".to_owned(), |offline| {
+            format!("{} of {} decide", offline.threshold, offline.keys.len())
+        });
     let mut text = table::facts(&[
         ("Chain id", spec.chain.id.to_string()),
         ("Genesis hash", spec.chain.genesis_hash.to_string()),
@@ -782,9 +810,13 @@ fn render(spec: &ChainSpec, funds: &Funds) -> String {
         ("Offline keys", offline),
         (
             "Quorum",
-            format!("{} of {n} ({rule})", axolotl.quorum_rule.quorum(n)),
+            format!(
+                "{} of {validator_count} ({fault_tolerance})",
+                axolotl.quorum_rule.quorum(validator_count)
+            ),
         ),
     ]);
+
     text.push('\n');
     let rows: Vec<_> = axolotl
         .validators
@@ -802,13 +834,15 @@ fn render(spec: &ChainSpec, funds: &Funds) -> String {
         &rows,
         false,
     ));
+
     if !axolotl.owners.is_empty() {
         let row = |owner: &FoundingOwner| {
-            let own = axolotl
+            let labels: Vec<&str> = axolotl
                 .validators
                 .iter()
-                .filter(|member| owner.validators.contains(&member.public_key));
-            let labels: Vec<&str> = own.map(|member| member.node_id.as_str()).collect();
+                .filter(|member| owner.validators.contains(&member.public_key))
+                .map(|member| member.node_id.as_str())
+                .collect();
             [
                 owner.name.to_string(),
                 owner.key.to_string(),

@@ -1,4 +1,4 @@
-//! Size limits and rewards of a chain, as flags of `axolotl genesis` say them.
+//! The flags of `axolotl genesis` that set a chain's size limits and rewards.
 
 use alloy_primitives::Address;
 use axolotl_client::options::WalletArgs;
@@ -18,10 +18,10 @@ pub(super) const ACCOUNT_RULES: &str = "axolotl.accountRules";
 #[derive(Args, Clone, Debug)]
 pub struct ParameterArgs {
     /// Largest contract that can be deployed, such as 48k; at most 64k [default: 24576].
-    #[arg(long, value_name = "BYTES", value_parser = bytes)]
+    #[arg(long, value_name = "BYTES", value_parser = parse_size)]
     max_code_bytes: Option<u64>,
     /// Largest transaction, from 32k to 480k [default: 128k].
-    #[arg(long, value_name = "BYTES", value_parser = bytes)]
+    #[arg(long, value_name = "BYTES", value_parser = parse_size)]
     max_transaction_bytes: Option<u64>,
     /// Highest base fee, as a multiple of the floor: 1 is a fixed fee, `none` is EIP-1559 without a bound [default: 1; an
     /// import follows the old chain].
@@ -39,7 +39,7 @@ pub struct ParameterArgs {
     account_rules: Option<AccountAddress>,
 }
 
-fn bytes(text: &str) -> Result<u64, &'static str> {
+fn parse_size(text: &str) -> Result<u64, &'static str> {
     let size = user_file::value::size(text).or_else(|| user_file::value::number(text).ok());
     size.ok_or("expected a size, such as 49152 or 48k")
 }
@@ -54,7 +54,8 @@ pub(super) struct Assignment {
 }
 
 impl Assignment {
-    /// Returns one for each flag that was given.
+    /// Returns an assignment for each `(flag, field, value)` whose flag was given, and so has a
+    /// value.
     pub(super) fn given<const N: usize>(
         flags: [(&'static str, &'static str, Option<Value>); N],
     ) -> Vec<Self> {
@@ -69,11 +70,14 @@ impl Assignment {
     }
 }
 
-/// Sets the field at a path with dots. `null` removes it: earlier releases refuse fields that they do not know.
+/// Sets the field at a dotted path. A value of `null` removes the field, because earlier releases
+/// refuse fields that they do not know.
 pub(super) fn set(document: &mut Value, field: &str, value: Value) {
     let mut names = field.split('.');
     let name = names.next_back().unwrap_or(field);
-    match (names.fold(document, |at, name| &mut at[name]), value) {
+    let parent = names.fold(document, |object, name| &mut object[name]);
+
+    match (parent, value) {
         (Value::Object(fields), Value::Null) => drop(fields.remove(name)),
         (parent, value) => parent[name] = value,
     }
@@ -88,13 +92,16 @@ impl ParameterArgs {
     /// Returns the values of the flags that were given.
     ///
     /// # Errors
-    /// When the address is wrong.
+    /// When the address of the fee recipient is invalid.
     pub(super) fn assignments(&self, wallet: &WalletArgs) -> anyhow::Result<Vec<Assignment>> {
-        let recipient = self.fee_recipient.as_ref().map(|text| wallet.address(text));
-        let recipient = recipient
+        let recipient = self
+            .fee_recipient
+            .as_ref()
+            .map(|text| wallet.address(text))
             .transpose()?
             .map(|address| json!(format!("{address:#x}")));
         let reward = self.block_reward.map(|amount| json!(amount.0.to_string()));
+
         Ok(Assignment::given([
             (
                 "--max-code-bytes",

@@ -1,4 +1,4 @@
-//! Who may send transactions and create contracts, as flags of `axolotl genesis` say it.
+//! The flags of `axolotl genesis` that say who may send transactions and create contracts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,10 +30,11 @@ pub struct PermissionArgs {
 }
 
 impl PermissionArgs {
-    /// Adds the contract that holds the roles to `alloc`, and turns them on in the `axolotl` object of a genesis.
+    /// Adds the contract that holds the roles to `alloc`, and turns permissions on in the `axolotl`
+    /// object of a genesis.
     ///
     /// # Errors
-    /// When an address is wrong, or the contract is there already.
+    /// When an address is invalid, or `alloc` already has the contract.
     pub(super) fn add_to(
         &self,
         alloc: &mut Map<String, Value>,
@@ -47,6 +48,7 @@ impl PermissionArgs {
             }
             return Ok(());
         }
+
         let contract = self.members(wallet)?.contract(axolotl);
         let address = PERMISSIONS_ADDRESS.to_string().to_lowercase();
         ensure!(
@@ -62,7 +64,7 @@ impl PermissionArgs {
     /// Returns the accounts that the flags name.
     ///
     /// # Errors
-    /// When an address is wrong.
+    /// When an address is invalid.
     pub(super) fn members(&self, wallet: &WalletArgs) -> anyhow::Result<Members> {
         let read = |account: &String| {
             let account = wallet.address(account)?;
@@ -74,22 +76,27 @@ impl PermissionArgs {
             );
             Ok(account)
         };
-        let all = |accounts: &[String]| {
+        let read_all = |accounts: &[String]| {
             accounts
                 .iter()
                 .map(read)
                 .collect::<anyhow::Result<BTreeSet<_>>>()
         };
-        let list = |accounts: &[String]| (!accounts.is_empty()).then(|| all(accounts)).transpose();
+        let read_if_given = |accounts: &[String]| {
+            (!accounts.is_empty())
+                .then(|| read_all(accounts))
+                .transpose()
+        };
+
         Ok(Members {
-            administrators: all(&self.administrators)?,
-            senders: list(&self.senders)?,
-            deployers: list(&self.deployers)?,
+            administrators: read_all(&self.administrators)?,
+            senders: read_if_given(&self.senders)?,
+            deployers: read_if_given(&self.deployers)?,
         })
     }
 }
 
-/// The accounts with a role. None of them is the zero address, whose role is everybody's.
+/// The accounts with a role. None of them is the zero address, which stands for every account.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Members {
     pub(super) administrators: BTreeSet<Address>,
@@ -100,7 +107,7 @@ pub(super) struct Members {
 }
 
 impl Members {
-    /// Adds the accounts of others.
+    /// Adds the accounts of `others` to the list of each role.
     pub(super) fn extend(&mut self, others: Self) {
         self.administrators.extend(others.administrators);
         for (own, added) in [
@@ -114,39 +121,50 @@ impl Members {
     }
 
     /// Returns the entry of `alloc` for the contract that holds the roles.
-    /// Owners or offline keys in the `axolotl` object may replace the administrators.
+    ///
+    /// If the `axolotl` object has owners or offline keys, a slot of the contract records that they
+    /// may replace the administrators.
     pub(super) fn contract(&self, axolotl: &Value) -> Value {
         let is_governed = ["owners", "offlineKeys"]
             .iter()
             .any(|field| axolotl.get(field).is_some());
-        let mark = is_governed.then(|| {
+        let replaceable_slot = is_governed.then(|| {
             (
                 B256::from(REPLACEABLE_SLOT).to_string(),
                 json!(B256::with_last_byte(1)),
             )
         });
-        let slot = |(account, role): (Address, Role)| {
+        let role_slot = |(account, role): (Address, Role)| {
             let value = B256::with_last_byte(role as u8);
             (account.into_word().to_string(), json!(value))
         };
+        let storage: Map<String, Value> = self
+            .roles()
+            .into_iter()
+            .map(role_slot)
+            .chain(replaceable_slot)
+            .collect();
+
         json!({
             "balance": "0x0",
             "nonce": "0x1",
             "code": permissions_code(),
-            "storage": self.roles().into_iter().map(slot).chain(mark).collect::<Map<_, _>>(),
+            "storage": storage,
         })
     }
 
-    /// Returns the role of each account; that of the zero address is everybody's.
+    /// Returns the role of each account. The role of the zero address applies to every account.
     pub(super) fn roles(&self) -> BTreeMap<Address, Role> {
-        let of_senders = match self.deployers {
+        let role_of_senders = match self.deployers {
             None => Role::Deployer,
             Some(_) => Role::Sender,
         };
         let everybody = BTreeSet::from([Address::ZERO]);
+
+        // The roles are in ascending order, so an account on several lists gets the highest.
         let mut roles = BTreeMap::new();
         for (accounts, role) in [
-            (self.senders.as_ref().or(Some(&everybody)), of_senders),
+            (self.senders.as_ref().or(Some(&everybody)), role_of_senders),
             (self.deployers.as_ref(), Role::Deployer),
             (Some(&self.administrators), Role::Administrator),
         ] {

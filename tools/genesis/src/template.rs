@@ -76,16 +76,18 @@ pub struct TemplateArgs {
 /// Writes a template.
 ///
 /// # Errors
-/// When nodes would refuse what is made from it, or the file cannot be written.
+/// When nodes would refuse a genesis made from the template, or the file cannot be written.
 pub(super) fn run(mut args: TemplateArgs) -> anyhow::Result<()> {
     let chain_id = match args.chain_id {
         Some(id) => id,
         None => ask(&mut args)?,
     };
+
     let template = template(&args, chain_id)?;
     let text = format!("{template:#}\n");
     let checked = TemplateFile::read(&text, now()).and_then(|file| file.for_new_chain());
     let warnings = checked.map_err(|error| Usage(error.to_string()))?;
+
     match &args.out {
         None => output::print(&text)?,
         Some(path) => {
@@ -93,6 +95,7 @@ pub(super) fn run(mut args: TemplateArgs) -> anyhow::Result<()> {
             output::note(&args.offline.next_step(path, chain_id));
         }
     }
+
     if args.alloc.dev {
         output::note(
             "warning: the keys of the development accounts are public; never put value on this chain",
@@ -102,11 +105,13 @@ pub(super) fn run(mut args: TemplateArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Builds the template that the arguments describe.
 fn template(args: &TemplateArgs, chain_id: u64) -> anyhow::Result<Value> {
-    let floor = u64::try_from(args.base_fee_floor.0);
-    let floor = floor.map_err(|_| Usage("--base-fee-floor: not below 2^64 wei".to_owned()))?;
+    let floor = u64::try_from(args.base_fee_floor.0)
+        .map_err(|_| Usage("--base-fee-floor: not below 2^64 wei".to_owned()))?;
     let mut config = chain_config(chain_id);
     config["osakaTime"] = args.osaka_time.into();
+
     let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let mut axolotl = json!({
         "quorum": args.quorum.rule(),
@@ -123,6 +128,8 @@ fn template(args: &TemplateArgs, chain_id: u64) -> anyhow::Result<Value> {
             axolotl["timing"][field] = ms(time).into();
         }
     }
+
+    // A recovery waits for three intervals, so a long interval needs a longer seal veto.
     if ms(args.empty_block_interval) > MAX_IDLE_INTERVAL_MS {
         let veto = ms(args.empty_block_interval).saturating_mul(3);
         axolotl["timing"]["sealVetoMs"] = veto.into();
@@ -131,6 +138,7 @@ fn template(args: &TemplateArgs, chain_id: u64) -> anyhow::Result<Value> {
             humantime::format_duration(Duration::from_millis(veto))
         ));
     }
+
     if args.alloc.dev {
         axolotl[DEVELOPMENT_MODE_FIELD] = true.into();
     }
@@ -138,6 +146,7 @@ fn template(args: &TemplateArgs, chain_id: u64) -> anyhow::Result<Value> {
     let mut alloc = alloc(&args.alloc)?;
     args.permissions
         .add_to(&mut alloc, &mut axolotl, &args.alloc.wallet)?;
+
     let mut template = json!({
         "config": config,
         "gasLimit": format!("{:#x}", args.gas_limit),
@@ -150,18 +159,18 @@ fn template(args: &TemplateArgs, chain_id: u64) -> anyhow::Result<Value> {
     Ok(template)
 }
 
-/// Asks a person for what was not given as flags. Returns the chain id.
+/// Prompts on the terminal for the settings that flags did not give. Returns the chain ID.
 fn ask(args: &mut TemplateArgs) -> anyhow::Result<u64> {
     let input = io::stdin();
     if !input.is_terminal() {
         let why = "--chain-id is missing: choose an id that no public chain uses, such as 4242";
         return Err(Usage(why.to_owned()).into());
     }
-    fill(args, input.lock().lines())
+    read_answers(args, input.lock().lines())
 }
 
-/// As [`ask`]; each answer is a line.
-fn fill(
+/// Asks the questions of [`ask`], and reads one of `lines` as each answer. Returns the chain ID.
+fn read_answers(
     args: &mut TemplateArgs,
     mut lines: impl Iterator<Item = io::Result<String>>,
 ) -> anyhow::Result<u64> {
@@ -170,19 +179,24 @@ fn fill(
         let line = lines.next().context("unexpected end of standard input")??;
         Ok(line.trim().to_owned())
     };
+
     let id = answer("Chain id, a number that no public chain has, such as 4242:")?;
     let id = user_file::value::number(&id)
         .map_err(|_| Usage(format!("{id:?} is not a valid chain id")))?;
-    let mut asks_for_accounts = args.alloc.fund.is_empty() && !args.alloc.dev;
-    while asks_for_accounts {
-        let line = answer(
-            "An account and what it gets, such as 0x…=1000ether; empty when all are named:",
-        )?;
-        asks_for_accounts = !line.is_empty();
-        args.alloc
-            .fund
-            .extend(Some(line).filter(|line| !line.is_empty()));
+
+    let needs_accounts = args.alloc.fund.is_empty() && !args.alloc.dev;
+    if needs_accounts {
+        loop {
+            let line = answer(
+                "An account and what it gets, such as 0x…=1000ether; empty when all are named:",
+            )?;
+            if line.is_empty() {
+                break;
+            }
+            args.alloc.fund.push(line);
+        }
     }
+
     let free = answer("Is gas free, so that accounts without ether can send? [y/N]")?;
     if matches!(free.as_str(), "y" | "Y" | "yes") {
         args.base_fee_floor = Amount(Default::default());

@@ -1,7 +1,9 @@
-//! `axolotl genesis verify`: checks a move before clients are switched, or the old node is deleted.
+//! `axolotl genesis verify`: checks a migration before clients are switched to the new chain, or
+//! the old node is deleted.
 //!
-//! A copy is verified whole, and so proven. The old node is compared by samples, which are drawn
-//! again in each run: that shows what clients will get through the new gateway.
+//! A copy of the old history is verified whole, and so proven. The old node is compared with the
+//! new chain by samples, which are drawn again in each run. The comparison shows what clients will
+//! get through the new gateway.
 
 mod comparison;
 mod sample;
@@ -35,11 +37,11 @@ use crate::import::{
     old_node::{ConnectionArgs, OldNode},
 };
 
-/// Most samples of each kind. They are in memory, and each costs a few calls.
+/// The most samples of each kind. They are in memory, and each costs a few calls.
 const MAX_SAMPLES: u64 = 100_000;
 
-/// Most differences that the text lists.
-const LISTED_DIFFERENCES: usize = 20;
+/// The most differences that the text output lists.
+const MAX_LISTED_DIFFERENCES: usize = 20;
 
 /// Arguments of `axolotl genesis verify`.
 #[derive(Args, Clone, Debug)]
@@ -84,7 +86,7 @@ struct VerifiedCopy {
 }
 
 #[derive(Debug, Serialize)]
-struct Verdict {
+struct VerificationReport {
     old_head: LastBlock,
     history: Option<VerifiedCopy>,
     compared: Option<Compared>,
@@ -93,37 +95,38 @@ struct Verdict {
     warnings: Vec<String>,
 }
 
-/// Prints the verdict, and fails if there is a difference.
+/// Prints the report, and fails if there is a difference.
 pub(super) fn run(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
     let progress = output::long_bar(0).with_finish(ProgressFinish::AndClear);
-    let verdict = verify(args, &progress);
+    let report = verify(args, &progress);
     progress.finish_and_clear();
-    let verdict = verdict?;
+    let report = report?;
 
     if args.output.json {
-        output::print_json(&verdict)?;
+        output::print_json(&report)?;
     } else {
-        output::print(&verdict.to_string())?;
-        crate::warn_of(&verdict.warnings);
+        output::print(&report.to_string())?;
+        crate::warn_of(&report.warnings);
     }
-    Ok(if verdict.differences.is_empty() {
+    Ok(if report.differences.is_empty() {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE
     })
 }
 
-fn verify(args: &VerifyArgs, progress: &ProgressBar) -> anyhow::Result<Verdict> {
+fn verify(args: &VerifyArgs, progress: &ProgressBar) -> anyhow::Result<VerificationReport> {
     ensure!(
         (1..=MAX_SAMPLES).contains(&args.samples),
         Usage(format!("--samples: expected 1 to {MAX_SAMPLES}"))
     );
     let samples = args.samples as usize;
 
-    // The proxy is for the old node, as it is at a gateway.
+    // Connect to the new chain directly. As in a gateway, the proxy is only for the old node.
     let new_token = args.endpoint.token.rpc_token_file.as_deref();
     let direct = args.connection.without_proxy();
     let new = direct.connect("--rpc", &args.endpoint.rpc, new_token, progress)?;
+
     let old_token = args.from_rpc_token_file.as_deref();
     let connect_old = |url: &String| {
         args.connection
@@ -131,7 +134,7 @@ fn verify(args: &VerifyArgs, progress: &ProgressBar) -> anyhow::Result<Verdict> 
     };
     let old = args.from_rpc.as_ref().map(connect_old).transpose()?;
 
-    let mut verdict = Verdict {
+    let mut report = VerificationReport {
         old_head: last_old_block(&new)?,
         history: None,
         compared: None,
@@ -140,13 +143,13 @@ fn verify(args: &VerifyArgs, progress: &ProgressBar) -> anyhow::Result<Verdict> 
     };
     let mut busy_heights = Sample::new(samples);
     if let Some(directory) = &args.history {
-        let verified = verify_copy(directory, verdict.old_head, &mut busy_heights, progress);
-        verdict.history =
+        let verified = verify_copy(directory, report.old_head, &mut busy_heights, progress);
+        report.history =
             Some(verified.context("the copy is not a complete history of this chain")?);
     }
 
     if let Some(old) = &old {
-        let mut comparison = Comparison::new(old, &new, verdict.old_head, samples, progress)?;
+        let mut comparison = Comparison::new(old, &new, report.old_head, samples, progress)?;
         if let Some(template) = &args.genesis {
             for_each_key(template, progress, |address, slot| {
                 comparison.offer_key(address, slot);
@@ -155,13 +158,14 @@ fn verify(args: &VerifyArgs, progress: &ProgressBar) -> anyhow::Result<Verdict> 
         comparison.compare_history(args.history.is_some().then_some(busy_heights))?;
         comparison.compare_state()?;
 
-        verdict.compared = Some(comparison.compared);
-        verdict.differences = comparison.differences;
-        verdict.warnings = comparison.warnings;
+        report.compared = Some(comparison.compared);
+        report.differences = comparison.differences;
+        report.warnings = comparison.warnings;
     }
-    Ok(verdict)
+    Ok(report)
 }
 
+/// Returns the parent of the new chain's genesis block, which is the last block of the old chain.
 fn last_old_block(new: &OldNode) -> anyhow::Result<LastBlock> {
     #[derive(Deserialize)]
     #[serde(rename_all = "camelCase")]
@@ -222,7 +226,7 @@ fn verify_copy(
     })
 }
 
-impl fmt::Display for Verdict {
+impl fmt::Display for VerificationReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let LastBlock { number, hash } = self.old_head;
         let mut facts = vec![("Last old block", format!("{number} ({hash})"))];
@@ -239,10 +243,10 @@ impl fmt::Display for Verdict {
         }
         f.write_str(&table::facts(&facts))?;
 
-        for difference in self.differences.iter().take(LISTED_DIFFERENCES) {
+        for difference in self.differences.iter().take(MAX_LISTED_DIFFERENCES) {
             write!(f, "\n{difference}")?;
         }
-        if self.differences.len() > LISTED_DIFFERENCES {
+        if self.differences.len() > MAX_LISTED_DIFFERENCES {
             writeln!(f, "\n--json lists all differences.")?;
         }
         if !self.differences.is_empty() {

@@ -1,4 +1,5 @@
-//! The appointment of another registry, in a file to which owners and holders of offline keys each add a signature.
+//! The appointment of another registry, in a file to which owners and holders of offline keys each
+//! add a signature.
 
 use std::path::Path;
 
@@ -23,7 +24,8 @@ pub(crate) struct Nomination<'a> {
 }
 
 impl<'a> Nomination<'a> {
-    /// Reads what earlier signers wrote, if any did. A new one without a generation gets the next in [`Self::sign_as_owner`].
+    /// Opens the file that earlier signers wrote, or starts a new appointment. If a new appointment
+    /// has no `generation`, [`Self::sign_as_owner`] assigns the next one.
     pub(crate) fn open(
         path: &'a Path,
         approver: &'a Approver,
@@ -39,6 +41,7 @@ impl<'a> Nomination<'a> {
             appointment,
             records_since_genesis: None,
         });
+
         let found = file.appointment.authority();
         ensure!(
             found.key == key && generation.is_none_or(|generation| generation == found.generation),
@@ -54,6 +57,7 @@ impl<'a> Nomination<'a> {
         })
     }
 
+    /// Returns the validator set that results from the genesis and the file's records.
     fn validators(&self) -> anyhow::Result<ValidatorSet> {
         let genesis = &self.approver.spec.genesis;
         follow_records(
@@ -66,11 +70,12 @@ impl<'a> Nomination<'a> {
         .context("the records and --genesis are not of one chain")
     }
 
-    /// Signs for the current owner set. Only the first owner needs a node: the file then has the chain's records.
+    /// Signs for the current owner set. Only the first owner needs a node, because the chain's
+    /// records are then stored in the file.
     pub(crate) async fn sign_as_owner(
         &mut self,
         node: impl FnOnce() -> anyhow::Result<JsonRpc>,
-        log: &RecordsArgs,
+        signing_log: &RecordsArgs,
     ) -> anyhow::Result<()> {
         if self.file.records_since_genesis.is_none() {
             let past = async { history::fetch(&node()?).await }
@@ -82,7 +87,9 @@ impl<'a> Nomination<'a> {
                     .collect(),
             );
         }
-        let (set, key) = (self.validators()?, &self.approver.key);
+
+        let set = self.validators()?;
+        let key = &self.approver.key;
         let (owners, charter) = set.ownership().zip(set.charter()).context(
             "this chain has no owners with a charter, so only offline keys can appoint a registry; see docs/consortium.md")?;
         ensure!(
@@ -91,58 +98,65 @@ impl<'a> Nomination<'a> {
             key.path().display(),
             set.epoch()
         );
-        let (appointment, anchored) = (&mut self.file.appointment, charter.generation());
+
+        // Generation 0 belongs to the genesis, so here it means that none was specified.
+        let appointment = &mut self.file.appointment;
+        let anchored = charter.generation();
         if appointment.authority_generation == 0 {
             appointment.authority_generation = anchored.saturating_add(1);
         }
+        let generation_step = appointment.authority_generation.saturating_sub(anchored);
         ensure!(
-            (1..=MAX_GENERATION_STEP)
-                .contains(&appointment.authority_generation.saturating_sub(anchored)),
+            (1..=MAX_GENERATION_STEP).contains(&generation_step),
             "generation {}: it must be above {anchored}, by at most {MAX_GENERATION_STEP}",
             appointment.authority_generation
         );
+
         let decision = appointment.decision_of_owners(charter);
-        self.sign(decision, log).await
+        self.sign(decision, signing_log).await
     }
 
-    pub(crate) async fn sign_as_holder(&mut self, log: &RecordsArgs) -> anyhow::Result<()> {
-        self.sign(self.file.appointment.decision(), log).await
+    /// Signs with an offline key.
+    pub(crate) async fn sign_as_holder(&mut self, signing_log: &RecordsArgs) -> anyhow::Result<()> {
+        self.sign(self.file.appointment.decision(), signing_log)
+            .await
     }
 
     async fn sign(
         &mut self,
         decision: ApprovableDecision,
-        log: &RecordsArgs,
+        signing_log: &RecordsArgs,
     ) -> anyhow::Result<()> {
-        let (chain, key) = (&self.approver.spec.chain, &self.approver.key);
-        log.reserve_generation(key.path(), chain, &self.file.appointment)?;
+        let chain = &self.approver.spec.chain;
+        let key = &self.approver.key;
+
+        signing_log.reserve_generation(key.path(), chain, &self.file.appointment)?;
         key.approve(chain, &decision, &mut self.file.appointment.approvals)
             .await?;
         write_decision(self.path, &self.file)
     }
 
-    /// Prints who has signed, and who must yet.
+    /// Prints who has signed, and how many signatures are still missing.
     pub(crate) fn report(&self, format: &OutputArgs) -> anyhow::Result<()> {
-        let (set, appointment, spec) = (
-            self.validators()?,
-            &self.file.appointment,
-            &self.approver.spec,
-        );
-        let holders = self
+        let set = self.validators()?;
+        let appointment = &self.file.appointment;
+        let spec = &self.approver.spec;
+
+        let missing_holders = self
             .approver
             .missing_holders(&appointment.decision(), &appointment.approvals);
-        let of_owners = set.ownership().zip(set.charter()).map(|(owners, charter)| {
+        let owners_check = set.ownership().zip(set.charter()).map(|(owners, charter)| {
             owners.check_approvals(
                 &spec.chain,
                 &appointment.decision_of_owners(charter),
                 &appointment.approvals,
             )
         });
-        let seats = match of_owners {
+        let missing_seats = match owners_check {
             Some(Err(OwnerFault::NotApproved {
-                approving_seats: have,
-                required_seats: needed,
-            })) => needed - have,
+                approving_seats,
+                required_seats,
+            })) => required_seats - approving_seats,
             _ => 0,
         };
         let signers = appointment_approvers(
@@ -151,6 +165,7 @@ impl<'a> Nomination<'a> {
             &set,
             appointment,
         );
+
         let Appointment {
             authority_generation: generation,
             authority_key: key,
@@ -158,9 +173,14 @@ impl<'a> Nomination<'a> {
         } = appointment;
         if format.json {
             return output::print_json(&json!({
-                "file": self.path, "generation": generation, "approved_by": signers, "missing": holders, "missing_seats": seats,
+                "file": self.path,
+                "generation": generation,
+                "approved_by": signers,
+                "missing": missing_holders,
+                "missing_seats": missing_seats,
             }));
         }
+
         output::note(&format!(
             "Authority {key}, generation {generation}, for chain {}; signed by {}",
             spec.chain.id,
@@ -169,6 +189,10 @@ impl<'a> Nomination<'a> {
         output::note(
             "The holder of that key can take over at any time, and the appointment lapses when the owners change. Do not appoint in advance.",
         );
-        output::print(&super::still_missing(self.path, holders, seats))
+        output::print(&super::still_missing(
+            self.path,
+            missing_holders,
+            missing_seats,
+        ))
     }
 }

@@ -1,4 +1,5 @@
-//! The file in which a decision collects its approvals. It may be their only copy.
+//! The file in which a decision collects its approvals. The file may be the only copy of those
+//! approvals.
 
 use std::{fs, io::ErrorKind, path::Path};
 
@@ -8,10 +9,11 @@ use axolotl_service::user_file;
 
 use crate::files::replace;
 
-/// Largest file with a decision: an appointment has the records of tens of thousands of epochs.
+/// The size limit of a decision file. An appointment may hold the records of tens of thousands of
+/// epochs.
 const MAX_DECISION_BYTES: u64 = 256 << 20;
 
-/// Reads what an earlier holder wrote.
+/// Reads the decision that an earlier signer wrote. Returns `None` if the file does not exist.
 pub(crate) fn read_decision<T: serde::de::DeserializeOwned>(
     path: &Path,
 ) -> anyhow::Result<Option<T>> {
@@ -22,6 +24,7 @@ pub(crate) fn read_decision<T: serde::de::DeserializeOwned>(
         "{}: it has {bytes} bytes, and a file with approvals has at most {MAX_DECISION_BYTES}",
         name()
     );
+
     match user_file::read_up_to(path, MAX_DECISION_BYTES).map(String::into_bytes) {
         Ok(text) => Ok(Some(serde_json::from_slice(&text).with_context(name)?)),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),

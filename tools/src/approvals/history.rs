@@ -1,4 +1,4 @@
-//! Every past change of a chain with its approvers, from a node alone.
+//! Lists every past change of a chain with its approvers. Needs only a node, not the registry.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -24,44 +24,46 @@ pub struct HistoryArgs {
     output: OutputArgs,
 }
 
+/// Returns one page of the changes after an epoch.
 pub(super) async fn page(node: &JsonRpc, after: Epoch) -> Result<Vec<PastEpochChange>, RpcError> {
     node.get("axolotl_getEpochRecords", json!([after])).await
 }
 
 /// Returns all changes since the genesis.
 pub(super) async fn fetch(node: &JsonRpc) -> anyhow::Result<Vec<PastEpochChange>> {
-    let mut all: Vec<PastEpochChange> = Vec::new();
+    let mut changes: Vec<PastEpochChange> = Vec::new();
     loop {
-        let page = page(node, all.last().map_or(Epoch(0), |last| last.epoch))
-            .await
-            .map_err(advise)?;
+        let last_epoch = changes.last().map_or(Epoch(0), |last| last.epoch);
+        let page = page(node, last_epoch).await.map_err(advise)?;
         if page.is_empty() {
-            return Ok(all);
+            return Ok(changes);
         }
+
         for change in page {
-            let follows = all.last().is_none_or(|last| {
+            let follows_last = changes.last().is_none_or(|last| {
                 change.signed_record.record.predecessor_hash == last.record_hash
                     && change.epoch > last.epoch
             });
             ensure!(
-                follows,
+                follows_last,
                 "{} lacks the record before epoch {}; ask another node with --rpc",
                 node.name(),
                 change.epoch
             );
-            all.push(change);
+            changes.push(change);
         }
     }
 }
 
 pub(crate) async fn run(args: &HistoryArgs, sources: &Sources) -> anyhow::Result<()> {
-    let all = fetch(&locate::rpc(&args.rpc, sources)?).await?;
+    let changes = fetch(&locate::rpc(&args.rpc, sources)?).await?;
     if args.output.json {
-        return output::print_json(&all);
+        return output::print_json(&changes);
     }
-    if all.is_empty() {
+    if changes.is_empty() {
         return output::print("Nothing has changed since the genesis.\n");
     }
+
     let row = |past: &PastEpochChange| {
         let time = UNIX_EPOCH
             .checked_add(Duration::from_secs(past.timestamp))
@@ -80,7 +82,7 @@ pub(crate) async fn run(args: &HistoryArgs, sources: &Sources) -> anyhow::Result
         ]
         .map(table::plain)
     };
-    let rows: Vec<_> = all.iter().map(row).collect();
+    let rows: Vec<_> = changes.iter().map(row).collect();
     output::print(&table::render(
         ["EPOCH", "BLOCK", "TIME", "APPROVED BY", "CHANGE"],
         &rows,

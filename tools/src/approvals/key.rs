@@ -1,4 +1,5 @@
-//! The key of an owner or of a holder: in a file, or behind a program.
+//! The key of an owner, or an offline key. It is read from a file, or an external program signs
+//! with it.
 
 use std::path::{Path, PathBuf};
 
@@ -70,7 +71,7 @@ impl SigningKey {
         self.key.public()
     }
 
-    /// Returns its file or program.
+    /// Returns the path of the key file, or of the program that signs.
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
@@ -79,12 +80,17 @@ impl SigningKey {
         match &self.key {
             AuthorityKey::Here(key) => Ok(key.sign(message)),
             AuthorityKey::Outside(command) => command.sign(message).await.map_err(|fault| {
-                anyhow!("--key-command {}: {}", self.path.display(), cause(fault))
+                anyhow!(
+                    "--key-command {}: {}",
+                    self.path.display(),
+                    describe_fault(fault)
+                )
             }),
         }
     }
 
-    /// Adds an approval in the place of an earlier one of this key: nodes expect one of each key at most.
+    /// Adds an approval to `approvals`. It replaces any earlier approval by this key, because nodes
+    /// expect at most one per key.
     pub(crate) async fn approve(
         &self,
         chain: &ChainRef,
@@ -102,7 +108,7 @@ impl SigningKey {
 }
 
 /// Describes a fault without the names of the registry's settings.
-fn cause(fault: SigningFault) -> String {
+fn describe_fault(fault: SigningFault) -> String {
     match fault {
         SigningFault::NotStarted { cause, .. } => format!("failed to start: {cause}"),
         SigningFault::Silent { seconds, .. } => format!("did not sign within {seconds} s"),

@@ -25,8 +25,9 @@ use tokio::time::{Instant, sleep};
 use super::{Reviewed, SigningKey, history, read_decision, write_decision};
 use crate::locate;
 
-/// Time for a node to show an approval. Behind a gateway, another node may answer, which gets it by gossip.
-const SHOWN_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a node may take to show an approval. Behind a gateway, the answer may come from another
+/// node, which must first get the approval by gossip.
+const APPROVAL_VISIBLE_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Where the record is.
@@ -48,7 +49,7 @@ impl PendingArgs {
     }
 }
 
-/// The place of the records that wait.
+/// Where the pending records are read from, and where their approvals go.
 pub(crate) enum Pending {
     Node(JsonRpc),
     File(PathBuf),
@@ -62,13 +63,14 @@ impl Pending {
         }
     }
 
-    /// Approves a record. Returns the approval, and a sentence on what follows.
+    /// Approves a record. Returns the approval, and a sentence on what happens next.
     pub(crate) async fn approve(
         &self,
         change: &Reviewed,
         key: &SigningKey,
     ) -> anyhow::Result<(Approval, String)> {
-        let (hash, mut review) = (change.report.record_hash, change.review.clone());
+        let hash = change.report.record_hash;
+        let mut review = change.review.clone();
         let approval = key
             .approve(
                 &change.chain,
@@ -76,27 +78,28 @@ impl Pending {
                 &mut review.signed_record.approvals,
             )
             .await?;
-        let next = match self {
+
+        let next_step = match self {
             Self::Node(node) => deliver(node, change, &[approval]).await?,
             Self::File(file) => {
-                let mut all = in_file(file)?;
-                all.retain(|other| other.report.record_hash != hash);
-                all.push(
-                    PendingRecordReport {
-                        offline_review_data: Some(Box::new(review)),
-                        waits_for: None,
-                        ..change.report.clone()
-                    }
-                    .try_into()?,
-                );
-                write_decision(file, &all)?;
+                let mut changes = in_file(file)?;
+                changes.retain(|other| other.report.record_hash != hash);
+
+                let approved = PendingRecordReport {
+                    offline_review_data: Some(Box::new(review)),
+                    waits_for: None,
+                    ..change.report.clone()
+                };
+                changes.push(approved.try_into()?);
+                write_decision(file, &changes)?;
+
                 format!(
                     "It counts once a node has it: axolotl owner submit {}",
                     file.display()
                 )
             }
         };
-        Ok((approval, next))
+        Ok((approval, next_step))
     }
 }
 
@@ -129,10 +132,8 @@ pub(crate) async fn submit(node: &JsonRpc, file: &Path) -> anyhow::Result<Vec<(H
         .iter()
         .filter(|change| change.report.approval_count > 0)
     {
-        states.push((
-            change.report.record_hash,
-            deliver(node, change, &change.review.signed_record.approvals).await?,
-        ));
+        let state = deliver(node, change, &change.review.signed_record.approvals).await?;
+        states.push((change.report.record_hash, state));
     }
     ensure!(
         !states.is_empty(),
@@ -142,57 +143,60 @@ pub(crate) async fn submit(node: &JsonRpc, file: &Path) -> anyhow::Result<Vec<(H
     Ok(states)
 }
 
-/// Returns whether a later record carried or voided a change. Any record does, except that a motion
-/// outlasts those that keep its governance.
+/// Returns whether a later record carried or voided a change. Every record does, except that a
+/// motion stays valid across records that keep its governance.
 fn settles(later: &PastEpochChange, change: &Reviewed) -> bool {
     let ownership = later.signed_record.record.ownership.as_deref();
     let link = ownership.and_then(|ownership| ownership.governance.as_ref());
     let is_motion = change.review.signed_record.record.motion().is_some();
-    !(is_motion && matches!(link, Some(GovernanceLink::Keeps(_))))
+    let keeps_governance = matches!(link, Some(GovernanceLink::Keeps(_)));
+    !(is_motion && keeps_governance)
 }
 
-/// Sends approvals, and waits until the node shows them or the record is final.
+/// Sends approvals, and waits until the node shows them or the record is final. Returns a sentence
+/// on the record's state.
 async fn deliver(
     node: &JsonRpc,
     change: &Reviewed,
     approvals: &[Approval],
 ) -> anyhow::Result<String> {
-    let (record, deadline) = (change.report.record_hash, Instant::now() + SHOWN_TIMEOUT);
+    let record = change.report.record_hash;
+    let deadline = Instant::now() + APPROVAL_VISIBLE_TIMEOUT;
+
+    let decision = ApprovableDecision::Record { hash: record };
     ensure!(
         approvals
             .iter()
-            .all(|approval| approval
-                .verify(&change.chain, &ApprovableDecision::Record { hash: record })),
+            .all(|approval| approval.verify(&change.chain, &decision)),
         "record {record}: an approval is damaged; have it signed again"
     );
+
     loop {
-        for some in approvals.chunks(MAX_OFFLINE_KEYS) {
-            node.call("axolotl_approveChange", json!([record, some]))
+        for batch in approvals.chunks(MAX_OFFLINE_KEYS) {
+            node.call("axolotl_approveChange", json!([record, batch]))
                 .await
                 .map_err(advise)?;
         }
         sleep(POLL_INTERVAL).await;
-        if let Some(held) = at_node(node)
-            .await?
+
+        let pending_changes = at_node(node).await?;
+        let still_pending = pending_changes
             .iter()
-            .find(|held| held.report.record_hash == record)
-        {
-            if approvals.iter().all(|own| {
-                held.review
-                    .signed_record
-                    .approvals
-                    .iter()
-                    .any(|one| one.key == own.key)
-            }) {
-                return Ok(held
-                    .report
-                    .waits_for
-                    .as_ref()
-                    .map_or("The record waits for the next block.".to_owned(), |why| {
-                        format!("The record waits: {why}.")
-                    }));
+            .find(|pending| pending.report.record_hash == record);
+        if let Some(pending) = still_pending {
+            let node_approvals = &pending.review.signed_record.approvals;
+            let has_all_approvals = approvals
+                .iter()
+                .all(|sent| node_approvals.iter().any(|held| held.key == sent.key));
+            if has_all_approvals {
+                return Ok(match &pending.report.waits_for {
+                    Some(why) => format!("The record waits: {why}."),
+                    None => "The record waits for the next block.".to_owned(),
+                });
             }
         } else {
+            // The node does not list the record as pending. The records after its predecessor show
+            // whether it took force or was voided.
             let later = match history::page(node, change.review.predecessor_record.number).await {
                 Err(RpcError::Refused { .. }) => {
                     return Ok(
@@ -212,6 +216,7 @@ async fn deliver(
                 return Ok("The record is in force.".to_owned());
             }
         }
+
         ensure!(
             Instant::now() < deadline,
             "record {record}: {} did not take the approval; the record was withdrawn or has expired, or the key has no say in it",

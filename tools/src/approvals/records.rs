@@ -1,7 +1,9 @@
-//! What a key has signed, kept on disk: one record for each epoch, one authority for each generation.
+//! What a key has signed, kept on disk: one record for each epoch, one authority for each
+//! generation.
 //!
-//! Any two groups of holders that reach the threshold share a holder. That excludes two decisions only if this holder refuses
-//! the second, however long ago the first was.
+//! Any two groups of holders that reach the threshold share a holder. That rules out two
+//! conflicting decisions only if the shared holder refuses the second decision, however long ago it
+//! signed the first.
 
 use std::{
     fs::File,
@@ -13,7 +15,7 @@ use axolotl_common::{Appointment, ChainRef, Epoch, Hash};
 use axolotl_files::{create_private_dir, read_if_there, write_atomic};
 use clap::Args;
 
-/// Largest file with a hash or a public key.
+/// The size limit of an entry's file, which holds a hash or a public key.
 const MAX_ENTRY_BYTES: u64 = 128;
 
 /// Where it is kept what a key has signed.
@@ -26,10 +28,10 @@ pub struct RecordsArgs {
 }
 
 impl RecordsArgs {
-    /// Makes durable which record has a number, before `key` signs it.
+    /// Durably reserves an epoch number for a record. Call this before `key` signs the record.
     ///
     /// # Errors
-    /// When the key has signed another one with this number, or the directory cannot be written.
+    /// When the key has signed another record with this number, or the directory cannot be written.
     pub(crate) fn reserve_epoch(
         &self,
         key: &Path,
@@ -48,10 +50,12 @@ impl RecordsArgs {
         }
     }
 
-    /// Makes durable which authority has a generation, before `key` appoints it.
+    /// Durably reserves a generation for an authority. Call this before `key` signs the
+    /// appointment.
     ///
     /// # Errors
-    /// When the key has appointed another one to this generation, or the directory cannot be written.
+    /// When the key has appointed another authority to this generation, or the directory cannot be
+    /// written.
     pub(crate) fn reserve_generation(
         &self,
         key: &Path,
@@ -69,7 +73,7 @@ impl RecordsArgs {
         }
     }
 
-    /// Writes an entry unless it exists. Returns its path if it holds another value.
+    /// Writes an entry unless it exists. Returns the entry's path if it holds a different value.
     fn reserve(&self, key: &Path, entry: &str, value: &str) -> anyhow::Result<Option<PathBuf>> {
         let default = || PathBuf::from(format!("{}.records", key.display()));
         let dir = self.records.clone().unwrap_or_else(default);
@@ -78,12 +82,14 @@ impl RecordsArgs {
             format!("{dir}: it cannot be written; specify a persistent directory with --records")
         };
         create_private_dir(&dir).with_context(unwritable)?;
-        // One process at a time: two could each find the number free.
+
+        // Lock the directory, or two processes could both find the same number free.
         let lock = File::create(dir.join("lock")).and_then(|file| file.lock().map(|()| file));
         let _lock = lock.with_context(unwritable)?;
+
         let path = dir.join(entry);
         match read_if_there(&path, MAX_ENTRY_BYTES)? {
-            Some(known) => Ok((known != value.as_bytes()).then_some(path)),
+            Some(reserved) => Ok((reserved != value.as_bytes()).then_some(path)),
             None => {
                 write_atomic(&path, value.as_bytes())?;
                 Ok(None)

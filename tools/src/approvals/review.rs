@@ -1,4 +1,5 @@
-//! What an approver sees before signing. The record or its motion is hashed here, and all that it changes is read from it.
+//! What an approver sees before signing. The node's report is not trusted: the record or its motion
+//! is hashed here, and every change is read from the record itself.
 
 #[cfg(test)]
 mod tests;
@@ -17,11 +18,11 @@ use axolotl_common::{
 };
 use serde::Serialize;
 
-/// Tells an approver which part of the review is no part of a motion.
+/// Explains to an approver that the listed nodes are not part of the motion.
 const MOTION_NOTE: &str = "The nodes above are those of today. Your approval stays valid when owners move their seats to other nodes,\n\
     and the validators that a removed owner has by then are barred too.\n";
 
-/// A change whose report matches its record. As JSON it reads as a [`PendingRecordReport`] again.
+/// A change whose report matches its record. Its JSON can be parsed as a [`PendingRecordReport`].
 #[derive(Debug, Serialize)]
 pub(crate) struct Reviewed {
     #[serde(flatten)]
@@ -34,7 +35,7 @@ pub(crate) struct Reviewed {
     #[serde(skip)]
     pub(super) chain: ChainRef,
     #[serde(skip)]
-    old: ValidatorSet,
+    old_validators: ValidatorSet,
 }
 
 impl TryFrom<PendingRecordReport> for Reviewed {
@@ -48,18 +49,22 @@ impl TryFrom<PendingRecordReport> for Reviewed {
             id: ChainId(review.chain_id),
             genesis_hash: review.genesis_hash,
         };
-        let (signed, record) = (&review.signed_record, &review.signed_record.record);
+        let signed = &review.signed_record;
+        let record = &signed.record;
         let [old, new] = [&review.predecessor_record, record]
             .map(|record| ValidatorSet::new(&chain, record, review.quorum_rule));
+
+        let matches_claim = record.approval_hash(&chain) == claimed.record_hash
+            && record.predecessor_hash == old.record_hash()
+            && record.kind.is_planned();
         ensure!(
-            record.approval_hash(&chain) == claimed.record_hash
-                && record.predecessor_hash == old.record_hash()
-                && record.kind.is_planned(),
+            matches_claim,
             "record {}: its contents do not match its hash; do not approve it, and fetch it again from a node of your own",
             claimed.record_hash
         );
         check_succession(&chain, &old, record)
             .with_context(|| format!("record {}", claimed.record_hash))?;
+
         let mut warnings = seat_warnings(&old, &new);
         warnings.extend(rule_warnings(&review));
         Ok(Self {
@@ -69,7 +74,7 @@ impl TryFrom<PendingRecordReport> for Reviewed {
             warnings,
             review,
             chain,
-            old,
+            old_validators: old,
         })
     }
 }
@@ -81,8 +86,11 @@ impl Reviewed {
 
     /// Returns everything that an approver agrees to.
     pub(crate) fn describe(&self) -> String {
-        let (report, record, old) = (&self.report, self.record(), &self.old);
+        let report = &self.report;
+        let record = self.record();
+        let old = &self.old_validators;
         let motion = record.motion();
+
         let mut facts = vec![
             (self.subject(), report.record_hash.to_string()),
             (
@@ -100,13 +108,16 @@ impl Reviewed {
                 .into_iter()
                 .map(|line| ("Parameter", line)),
         );
-        let (before, after) = (old.ownership(), record.ownership.as_deref());
+
+        let before = old.ownership();
+        let after = record.ownership.as_deref();
         for (name, keys) in [
             ("Bars", newly_barred(before, after)),
             ("Unbars", newly_barred(after, before)),
         ] {
             facts.extend(keys.iter().map(|key| (name, key.to_string())));
         }
+
         facts.push((
             "Quorum",
             format!(
@@ -122,26 +133,27 @@ impl Reviewed {
                 .iter()
                 .map(|warning| ("Warning", warning.clone())),
         );
-        facts.push((
-            "Approvals",
-            if self.approved_by.is_empty() {
-                "none".to_owned()
-            } else {
-                self.approved_by.join(", ")
-            },
-        ));
+
+        let approvers = if self.approved_by.is_empty() {
+            "none".to_owned()
+        } else {
+            self.approved_by.join(", ")
+        };
+        facts.push(("Approvals", approvers));
         facts.extend(
             report
                 .waits_for
                 .as_ref()
                 .map(|why| ("Waits for", why.message.clone())),
         );
+
+        // Without owners there are no tables of owners and seats, so list only the new keys.
         if report.resulting_owners.is_empty() {
-            let gains = record
+            let new_members = record
                 .members
                 .iter()
                 .filter(|member| !old.members().contains(member));
-            facts.extend(gains.map(|member| {
+            facts.extend(new_members.map(|member| {
                 (
                     "New key",
                     format!("{} {}", member.node_id, member.public_key),
@@ -149,6 +161,7 @@ impl Reviewed {
             }));
             return table::facts(&facts);
         }
+
         let seat = |seat: &SeatReport| {
             [
                 seat.owner.to_string(),
@@ -160,14 +173,14 @@ impl Reviewed {
         let seats: Vec<_> = report.resulting_seats.iter().map(seat).collect();
         let mut sections = vec![
             table::facts(&facts),
-            self.owners(),
+            self.owners_table(),
             table::render(["SEAT OF", "NODE", "NODE KEY"], &seats, false),
         ];
         sections.extend(motion.map(|_| MOTION_NOTE.to_owned()));
         sections.join("\n")
     }
 
-    /// Returns what the approver signs.
+    /// Returns the name of what the approver signs.
     fn subject(&self) -> &'static str {
         match self.record().motion() {
             Some(_) => "Motion",
@@ -189,6 +202,7 @@ impl Reviewed {
                 .collect(),
             _ => Vec::new(),
         };
+
         let line = |(param, after)| {
             let before = old
                 .iter()
@@ -199,14 +213,15 @@ impl Reviewed {
         new.into_iter().map(line).collect()
     }
 
-    fn owners(&self) -> String {
-        let (old, new) = (
-            self.old
-                .ownership()
-                .map(|owned| owned.shares())
-                .unwrap_or_default(),
-            &self.report.resulting_owners,
-        );
+    /// Returns a table of the owners, and of how the record changes each.
+    fn owners_table(&self) -> String {
+        let old = self
+            .old_validators
+            .ownership()
+            .map(|owned| owned.shares())
+            .unwrap_or_default();
+        let new = &self.report.resulting_owners;
+
         let row = |share: &OwnerSeatShare, state: String| {
             [
                 share.name.to_string(),
@@ -216,7 +231,7 @@ impl Reviewed {
             ]
             .map(table::plain)
         };
-        let after = new.iter().map(|share| {
+        let resulting_rows = new.iter().map(|share| {
             let state = match old.iter().find(|before| before.name == share.name) {
                 None => "new".to_owned(),
                 Some(before) if before.key != share.key => "new key".to_owned(),
@@ -230,7 +245,7 @@ impl Reviewed {
         let removed = old
             .iter()
             .filter(|share| new.iter().all(|kept| kept.name != share.name));
-        let rows: Vec<_> = after
+        let rows: Vec<_> = resulting_rows
             .chain(removed.map(|share| row(share, "removed".to_owned())))
             .collect();
         table::render(["OWNER", "KEY", "SEATS", "CHANGE"], &rows, false)
@@ -242,63 +257,74 @@ fn expiry_text(motion: &Motion) -> String {
     time.map_or_else(|| "never".to_owned(), output::time_text)
 }
 
+/// Returns warnings about the seats, owners and fault model that result from a change.
 fn seat_warnings(old: &ValidatorSet, new: &ValidatorSet) -> Vec<String> {
-    let (n, occupied, quorum) = (new.len(), new.occupants().count(), new.quorum());
-    let (mut warnings, moves_seats) = (Vec::new(), old.members() != new.members());
+    let seat_count = new.len();
+    let occupied = new.occupants().count();
+    let quorum = new.quorum();
+    let moves_seats = old.members() != new.members();
+    let mut warnings = Vec::new();
+
     if moves_seats && occupied <= quorum {
-        warnings.push(format!("{occupied} of {n} seats would be occupied and the quorum is {quorum}, so one failure would halt the chain"));
+        warnings.push(format!("{occupied} of {seat_count} seats would be occupied and the quorum is {quorum}, so one failure would halt the chain"));
     }
+
     let shares = new
         .ownership()
         .filter(|_| moves_seats || old.ownership().is_none())
         .into_iter()
         .flat_map(|owned| owned.shares());
-    let large: Vec<String> = shares
-        .filter(|share| 3 * share.seat_count >= n)
+    let blocking_owners: Vec<String> = shares
+        .filter(|share| 3 * share.seat_count >= seat_count)
         .map(|share| share.name.to_string())
         .collect();
-    if !large.is_empty() {
+    if !blocking_owners.is_empty() {
         warnings.push(format!(
             "an owner of a third of the seats can block every change, also by losing its key: {}",
-            large.join(", ")
+            blocking_owners.join(", ")
         ));
     }
+
     if moves_seats || old.fault_model() != new.fault_model() {
-        warnings.extend(new.fault_model().warning(new.rule(), n));
+        warnings.extend(new.fault_model().warning(new.rule(), seat_count));
     }
-    if (old.ownership().is_some(), old.charter().is_some())
-        != (new.ownership().is_some(), new.charter().is_some())
-    {
+
+    let toggles_ownership = old.ownership().is_some() != new.ownership().is_some();
+    let toggles_charter = old.charter().is_some() != new.charter().is_some();
+    if toggles_ownership || toggles_charter {
         warnings.push("this cannot be undone, and nodes of a release that does not support it stop following the chain".to_owned());
     }
     warnings
 }
 
+/// Returns warnings about the fork or the parameters that a record sets.
 fn rule_warnings(review: &OfflineRecordReviewData) -> Vec<String> {
-    let (kind, before) = (
-        &review.signed_record.record.kind,
-        review.params_before_record.newest(),
-    );
+    let kind = &review.signed_record.record.kind;
+    let before = review.params_before_record.newest();
+
     if matches!(kind, RecordKind::Fork(change) if change.fork().is_some()) {
         return vec!["a fork cannot be undone once its height has come".to_owned()];
     }
     let Some(request) = kind.params().and_then(ParamsChange::request) else {
         return Vec::new();
     };
-    let fixed = GenesisOnlyParams {
+
+    let genesis_params = GenesisOnlyParams {
         timing: review.timing.clone(),
         max_log_bytes_per_block: None,
     };
-    let mut warnings: Vec<String> = fixed
+    let mut warnings: Vec<String> = genesis_params
         .warnings(&before.updated(&request.new_values))
         .iter()
         .map(ToString::to_string)
         .collect();
+
     if let Some(release) = request.new_values.oldest_release {
         warnings.push(format!(
             "this cannot be undone: nodes and followers of releases before {release} stop, and cannot open their data"
         ));
     }
+
     if let Some(contract) = request.new_values.account_rules {
         let effect = match contract.non_zero() {
             Some(_) => {
@@ -308,6 +334,7 @@ fn rule_warnings(review: &OfflineRecordReviewData) -> Vec<String> {
         };
         warnings.push(effect.to_owned());
     }
+
     if request.new_values.administrator_changes().is_some() {
         let effect = if before.requires_account_roles {
             "these accounts become administrators, or after `-` lose their role; other administrators stay"

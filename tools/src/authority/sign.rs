@@ -1,7 +1,8 @@
-//! `axolotl authority sign`: signs for a registry whose authority key lies here.
+//! `axolotl authority sign`: signs for a registry whose authority key is kept on this machine.
 //!
-//! A thief of the registry's machine can have signed what an authority signs, while nobody stops him, and no more than that: he does
-//! not get the key, nor a second record of one number.
+//! An attacker who controls the registry's machine can get signatures on anything that an authority
+//! signs, until someone cuts off the access. The attacker gets neither the key, nor signatures on
+//! two records with the same number.
 
 use std::{
     io::{self, Read},
@@ -20,9 +21,11 @@ use clap::Args;
 
 use crate::approvals::{RecordsArgs, read_key_with};
 
-/// Longest message: that with the longest list of peers, which takes more bytes as JSON.
+/// The size limit of a message. The largest is the directive with the longest list of peers, which
+/// takes more bytes as JSON than in the form that is signed.
 const MAX_MESSAGE_BYTES: usize = MAX_PEERS_DIRECTIVE_BYTES;
-/// What an authority signs. Approvals are for other keys.
+/// The domain prefixes of the messages that an authority signs. Approvals are left out, because
+/// other keys sign them.
 const DOMAINS: [&[u8]; 8] = [
     domain::RECORD,
     domain::DIRECTIVE,
@@ -53,17 +56,21 @@ pub(super) fn sign(args: &SignArgs) -> anyhow::Result<()> {
     output::print(&format!("{}\n", signature(args, &bytes)?))
 }
 
-/// Signs a message, if it is one that an authority signs and no second record of its number.
+/// Signs a message. Refuses kinds of message that an authority does not sign, and a second record
+/// with the same number.
 fn signature(args: &SignArgs, bytes: &[u8]) -> anyhow::Result<Signature> {
-    let is_known = DOMAINS.iter().any(|domain| bytes.starts_with(domain));
+    let has_known_domain = DOMAINS.iter().any(|domain| bytes.starts_with(domain));
     ensure!(
-        is_known && bytes.len() <= MAX_MESSAGE_BYTES,
+        has_known_domain && bytes.len() <= MAX_MESSAGE_BYTES,
         "standard input: it is nothing that an authority signs; pass on what the registry writes, unchanged"
     );
+
     let key = read_key_with(&args.key, &args.password)?;
     let unreadable =
         "standard input: the message cannot be read; is this binary older than the registry?";
-    // Both forms reserve the record's hash, so neither gets a second record of one number past the other.
+
+    // The long and the short form both reserve the record's hash, so switching forms cannot get a
+    // second record with the same number signed.
     if bytes.starts_with(domain::RECORD) {
         let (chain, record) = EpochRecord::from_sign_bytes(bytes).context(unreadable)?;
         args.records

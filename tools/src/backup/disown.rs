@@ -20,7 +20,8 @@ use serde_json::json;
 use super::{ChainArgs, Purpose, stored::MAX_BLOCK_WAIT};
 use crate::{approvals::read_approvals, operate::ask};
 
-/// The archiver asks the registry every few seconds, and then watches the timeline for a new block.
+/// How long to wait for the archiver. It polls the registry every few seconds, and then watches the
+/// timeline for a new block.
 const ARCHIVER_TIMEOUT: Duration = Duration::from_secs(60).saturating_add(MAX_BLOCK_WAIT);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -49,6 +50,7 @@ pub(super) async fn run(args: &DisownArgs, sources: &Sources) -> anyhow::Result<
         .chain
         .operator(&args.chain.find(sources, Purpose::Backup)?)?;
     let timeline = Epoch(args.timeline);
+
     if !args.accept_data_loss {
         ask(
             &format!(
@@ -57,6 +59,7 @@ pub(super) async fn run(args: &DisownArgs, sources: &Sources) -> anyhow::Result<
             "--accept-data-loss",
         )?;
     }
+
     registry
         .command(
             Method::POST,
@@ -67,7 +70,9 @@ pub(super) async fn run(args: &DisownArgs, sources: &Sources) -> anyhow::Result<
             })),
         )
         .await?;
-    let names_it = |warning: &Notice| {
+
+    // The registry's warning about the timeline disappears once the archiver has marked it.
+    let is_about_timeline = |warning: &Notice| {
         warning
             .data
             .as_ref()
@@ -76,15 +81,15 @@ pub(super) async fn run(args: &DisownArgs, sources: &Sources) -> anyhow::Result<
     let started = Instant::now();
     loop {
         let status = registry.status().await?;
-        if !status.warnings.iter().any(names_it) {
+        if !status.warnings.iter().any(is_about_timeline) {
             break;
         }
 
-        let growing = status
+        let growing_timeline = status
             .backup_archive
             .and_then(|archive| archive.timeline_too_active_to_disown);
         ensure!(
-            growing != Some(timeline),
+            growing_timeline != Some(timeline),
             "timeline {timeline} still grows, so its site runs, and clients may use it; nothing was disowned. If that site is a \
              rehearsal, stop it and repeat this command. Otherwise stop this site"
         );
@@ -94,11 +99,13 @@ pub(super) async fn run(args: &DisownArgs, sources: &Sources) -> anyhow::Result<
         );
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    match args.output.json {
-        true => output::print_json(&json!({ "disowned": timeline }))?,
-        false => output::print(&format!(
+
+    if args.output.json {
+        output::print_json(&json!({ "disowned": timeline }))?;
+    } else {
+        output::print(&format!(
             "Timeline {timeline} is disowned. Its blocks stay in the archive.\n"
-        ))?,
+        ))?;
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -1,6 +1,8 @@
 //! `axolotl backup --follow`: the archiver (decision 57).
 //!
-//! Blocks, bases with repairs, packs, the scrub, reports and missing history each have a thread, so that none waits for another. The archiver keeps nothing on disk: after a
+//! Each of six jobs has its own thread, so that none waits for another: archiving new blocks,
+//! taking bases (snapshots) and repairing damage, packing old blocks, scrubbing, reporting to the
+//! registry, and serving blocks that the nodes lack. The archiver keeps nothing on disk: after a
 //! restart, the archive shows where to continue.
 
 use std::{
@@ -35,13 +37,17 @@ use super::{
     stored::lost_packs_advice,
 };
 
-/// Interval of segments and reports. With the timeout of a stream, it bounds what the loss of a site costs.
+/// The interval at which segments are written and reports are sent. Together with the timeout of a
+/// stream, it bounds how much is lost with a site.
 pub(crate) const SEGMENT_INTERVAL: Duration = Duration::from_secs(2);
-/// For this long after its start, only faults of the archive are reported: the nodes may be starting too.
-const STARTUP: Duration = Duration::from_secs(8);
-/// Interval at which the archive is checked for its key, genesis and newest base, and for blocks of other writers.
+/// For this long after the archiver starts, it reports only faults of the archive, because the
+/// nodes may still be starting too.
+const STARTUP_GRACE_PERIOD: Duration = Duration::from_secs(8);
+/// The interval at which the archive is checked for its key, genesis and newest base, and for
+/// blocks of other writers.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// The segments are listed again, which finds gaps, after this long for each of them, and at least hourly.
+/// The segments are listed periodically to find gaps. The pause between two listings is this long
+/// per segment, up to [`MAX_LIST_PAUSE`].
 const LIST_PAUSE_PER_SEGMENT: Duration = Duration::from_millis(100);
 const MAX_LIST_PAUSE: Duration = Duration::from_secs(3_600);
 /// While packs are lost, they are listed again at this interval: an operator may have brought them
@@ -49,45 +55,46 @@ const MAX_LIST_PAUSE: Duration = Duration::from_secs(3_600);
 const LOST_PACKS_INTERVAL: Duration = Duration::from_secs(30);
 const DEFAULT_BASE_INTERVAL: Duration = Duration::from_secs(86_400);
 const LATER_TIMELINE: &str = "the archive has a later timeline than this chain, which was therefore restored elsewhere; stop one of the two sites";
-/// Advice where the key is gone and other objects are not. No new archive starts there.
-const LACKS_KEY: &str =
+/// Advice for an archive that has lost its key but still has other objects. No new archive can
+/// start in such a location.
+const MISSING_KEY_ADVICE: &str =
     "; bring it back, or move the archive's other objects away and run `axolotl backup start-over`";
 const MIN_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_secs(3);
 
 /// An archive from which the chain can be restored, given the registry's backup.
 #[derive(Clone)]
-struct Footing {
+struct RestorableArchive {
     session: Arc<Session>,
     line: TimelineAncestry,
-    /// The newest base.
-    base: Base,
+    newest_base: Base,
 }
 
-/// What the threads share.
+/// The state that the archiver's threads share.
 #[derive(Clone, Default)]
 struct ArchiverState {
-    footing: Option<Footing>,
-    /// The last archive that was not ahead of the site.
-    source: Option<Arc<Session>>,
-    /// The chain's timelines, once a node has shown them.
-    line: Option<TimelineAncestry>,
+    /// While this is `None`, the other threads wait for the block thread to find where to continue.
+    restorable: Option<RestorableArchive>,
+    /// The last archive that was not ahead of the site. Blocks that the nodes lack are read from
+    /// it.
+    history_source: Option<Arc<Session>>,
+    /// The chain's timelines, once a node has reported them.
+    timelines: Option<TimelineAncestry>,
     /// The chain's own timeline, while the archive has it marked as disowned.
-    disowned: Option<TimelineId>,
-    /// The last block that was stored.
-    stored: Height,
-    /// The same, until it is reported.
-    archived: Option<ArchivedBlock>,
+    disowned_timeline: Option<TimelineId>,
+    last_stored_height: Height,
+    /// The last stored block, until the reporting thread takes it.
+    unreported_block: Option<ArchivedBlock>,
     /// Why no blocks are archived.
-    failure: Option<String>,
-    /// Whether that failure leaves nothing to restore.
-    is_lost: bool,
+    block_failure: Option<String>,
+    /// Whether `block_failure` leaves nothing to restore.
+    is_total_loss: bool,
     /// Whether the registry's backup should be stored by now, so that the scrub may expect it.
-    has_tried_registry: bool,
-    /// When retention last ran because of a refused write.
-    made_room: Option<Instant>,
-    /// Passes of the scrub that have ended. After each, the packs are listed again.
-    scrubs: u64,
+    has_tried_registry_backup: bool,
+    /// When retention last ran because the storage refused a write.
+    last_early_retention_at: Option<Instant>,
+    /// After each pass of the scrub, the packs are listed again.
+    finished_scrub_passes: u64,
     /// The lowest block that a restore brings back, once that is known.
     oldest_block: Option<Height>,
     /// The blocks whose packs are gone.
@@ -104,7 +111,8 @@ struct Archiver {
 /// Archives for ever.
 ///
 /// # Errors
-/// When the first attempt meets a mistake that only a person can correct, unless the registry supervises this process.
+/// When the first attempt meets a mistake that only a person can correct, unless the registry
+/// supervises this process.
 pub(super) async fn run(job: Arc<Job>) -> anyhow::Result<()> {
     let archiver = Arc::new(Archiver {
         job,
@@ -121,182 +129,226 @@ pub(super) async fn run(job: Arc<Job>) -> anyhow::Result<()> {
     }
 }
 
-/// What the thread of the packs knows of the archive.
-struct Listing {
-    /// The newest base, and the number of the scrub's passes, at the time of the listing.
-    made_after: (String, u64),
-    made_at: Instant,
+/// The packing thread's listing of the archive. A new base or a pass of the scrub makes it stale.
+struct CachedListing {
+    newest_base_id: String,
+    finished_scrub_passes: u64,
+    listed_at: Instant,
     catalog: Catalog,
 }
 
-/// What the thread of the blocks keeps from one stream to the next.
+/// What the block thread keeps from one stream to the next.
 #[derive(Default)]
-struct Tail {
+struct StreamState {
     session: Option<Arc<Session>>,
     writer: Option<SegmentWriter>,
     /// When this session last needed a base in order to continue.
-    last_base: Option<Instant>,
-    /// Attempts since the last progress, which picks the next node.
-    failures: usize,
-    /// The node of the last stream, if that failed.
-    avoided: Option<NodeId>,
+    last_base_taken_at: Option<Instant>,
+    /// The failed attempts since the last progress. The count selects the next node.
+    consecutive_failures: usize,
+    /// The node of the last stream, if that stream failed. It is tried last.
+    last_failed_node: Option<NodeId>,
     /// The last session, even if it has ended.
-    opened: Option<Arc<Session>>,
+    last_opened_session: Option<Arc<Session>>,
 }
 
-impl Tail {
-    /// Begins a session. Opening the same archive again must not clear its damage.
+impl StreamState {
+    /// Starts a session. If it is on the same archive as the last one, it keeps the scrub's
+    /// findings: reopening an archive must not hide its damage.
     fn open(&mut self, mut session: Session) -> Arc<Session> {
-        if let Some(last) = self.opened.take()
+        if let Some(last) = self.last_opened_session.take()
             && last.archive.fingerprint() == session.archive.fingerprint()
         {
             session.findings = Arc::clone(&last.findings);
         }
-        let session = Arc::new(session);
-        (self.session, self.opened) = (Some(Arc::clone(&session)), Some(Arc::clone(&session)));
 
+        let session = Arc::new(session);
+        self.session = Some(Arc::clone(&session));
+        self.last_opened_session = Some(Arc::clone(&session));
         session
+    }
+
+    /// Ends the session, so that the next stream finds the registry and opens the archive again.
+    fn close(&mut self) {
+        self.session = None;
+        self.writer = None;
     }
 }
 
 impl Archiver {
+    /// Archives new blocks for ever, and backs off after each failed stream.
     async fn keep_blocks(&self) -> anyhow::Result<()> {
-        let (mut tail, started) = (Tail::default(), Instant::now());
+        let mut stream_state = StreamState::default();
+        let started = Instant::now();
+
+        // An archiver that was started by hand exits at once on a mistake that no retry corrects.
         if !self.job.args.supervised {
             match self.job.session().await {
                 Err(error) if error.downcast_ref().is_some_and(ArchiveError::is_transient) => {}
                 opened => {
-                    tail.open(opened.with_context(|| self.job.url.to_string())?);
+                    stream_state.open(opened.with_context(|| self.job.url.to_string())?);
                 }
             }
         }
+
         loop {
-            let Err(error) = Box::pin(self.stream(&mut tail)).await else {
+            let Err(error) = Box::pin(self.stream(&mut stream_state)).await else {
                 sleep(MIN_BACKOFF).await;
                 continue;
             };
-            let of_archive = match error.downcast_ref() {
+            let archive_error = match error.downcast_ref() {
                 Some(WriteError::Archive(error)) => Some(error),
                 _ => error.downcast_ref(),
             };
-            let is_lost = of_archive.is_some_and(ArchiveError::is_total_loss);
-            if is_lost
-                && tail
+
+            let is_total_loss = archive_error.is_some_and(ArchiveError::is_total_loss);
+            let has_repaired_key = is_total_loss
+                && stream_state
                     .session
                     .as_ref()
-                    .is_some_and(|session| session.archive.repair_key().is_ok_and(|done| done))
-            {
+                    .is_some_and(|session| session.archive.repair_key().is_ok_and(|done| done));
+            if has_repaired_key {
                 output::note("warning: key.age was damaged; it has been replaced");
                 sleep(MAX_BACKOFF).await;
                 continue;
             }
+
             if matches!(
-                of_archive,
+                archive_error,
                 Some(ArchiveError::Forked(_) | ArchiveError::Ahead)
             ) {
-                // Without a footing no thread writes, so the archive gets no base or registry backup of an old copy either.
-                tail.writer = None;
-                self.state.send_modify(|state| state.footing = None);
+                // This site may be an old copy. Clearing `restorable` stops every thread from
+                // writing, so the archive gets no base or registry backup from the site either.
+                stream_state.writer = None;
+                self.state.send_modify(|state| state.restorable = None);
             }
-            if of_archive.is_some_and(|error| !error.is_transient()) {
-                // The credentials may have been renewed, or the archive replaced.
-                (tail.session, tail.writer, tail.last_base) = (None, None, None);
-                self.state.send_modify(|state| state.footing = None);
+            if archive_error.is_some_and(|error| !error.is_transient()) {
+                // Start a new session: the credentials may have been renewed, or the archive
+                // replaced.
+                stream_state.close();
+                stream_state.last_base_taken_at = None;
+                self.state.send_modify(|state| state.restorable = None);
             }
+
             let mut failure = format!("{}: {}", self.job.url, error_chain(error.as_ref()));
-            if is_lost && matches!(of_archive, Some(ArchiveError::Missing { .. })) {
-                failure += LACKS_KEY;
+            if is_total_loss && matches!(archive_error, Some(ArchiveError::Missing { .. })) {
+                failure += MISSING_KEY_ADVICE;
             }
-            if of_archive.is_some_and(|error| !matches!(error, ArchiveError::Ahead))
-                || started.elapsed() > STARTUP
-            {
-                self.state
-                    .send_modify(|state| (state.failure, state.is_lost) = (Some(failure), is_lost));
+            let is_archive_at_fault =
+                archive_error.is_some_and(|error| !matches!(error, ArchiveError::Ahead));
+            if is_archive_at_fault || started.elapsed() > STARTUP_GRACE_PERIOD {
+                self.state.send_modify(|state| {
+                    state.block_failure = Some(failure);
+                    state.is_total_loss = is_total_loss;
+                });
             }
-            tail.failures += 1;
-            sleep(MAX_BACKOFF.min(MIN_BACKOFF * (1 << tail.failures.min(8)))).await;
+
+            stream_state.consecutive_failures += 1;
+            let doublings = stream_state.consecutive_failures.min(8);
+            sleep(MAX_BACKOFF.min(MIN_BACKOFF * (1 << doublings))).await;
         }
     }
 
     /// Archives one node's stream until it ends.
-    async fn stream(&self, tail: &mut Tail) -> anyhow::Result<()> {
-        let session = match &tail.session {
+    async fn stream(&self, stream_state: &mut StreamState) -> anyhow::Result<()> {
+        let session = match &stream_state.session {
             Some(session) => Arc::clone(session),
-            None => tail.open(self.job.session().await?),
+            None => stream_state.open(self.job.session().await?),
         };
+
         session.watch().rewind();
-        let is_old = session.report_end(self.known(&session)).await;
-        if is_old.inspect_err(|_| (tail.session, tail.writer) = (None, None))? {
-            self.state.send_modify(|state| state.footing = None);
+        let is_site_old_copy = session
+            .report_end(self.archive_identity(&session))
+            .await
+            .inspect_err(|_| stream_state.close())?;
+        if is_site_old_copy {
+            self.state.send_modify(|state| state.restorable = None);
             bail!(
                 "the archive has a later epoch or a later timeline than this site, so nothing is archived"
             );
         }
-        // Before any node is asked: its stream may fail for want of a block that only the archive
-        // has.
-        self.state
-            .send_modify(|state| state.source = Some(Arc::clone(&session)));
 
-        // The registry may be back with another address or token.
+        // Offer the archive's history before asking any node: the node's stream may fail because it
+        // lacks a block that only the archive has.
+        self.state
+            .send_modify(|state| state.history_source = Some(Arc::clone(&session)));
+
         let mut nodes = source::nodes(&session.registry, &session.options)
             .await
             .inspect_err(|error| {
+                // The registry may come back with another address or token.
                 if !error.is::<source::NoSource>() {
-                    (tail.session, tail.writer) = (None, None);
+                    stream_state.close();
                 }
             })?;
-        let turn = tail.failures.saturating_sub(1) % nodes.len();
-        nodes.rotate_left(turn);
-        nodes.sort_by_key(|source| Some(&source.node) == tail.avoided.as_ref());
-        let oldest = nodes
+
+        // Rotate through the nodes as failures add up, and put the node that just failed last.
+        let rotation = stream_state.consecutive_failures.saturating_sub(1) % nodes.len();
+        nodes.rotate_left(rotation);
+        nodes.sort_by_key(|source| Some(&source.node) == stream_state.last_failed_node.as_ref());
+
+        let oldest_on_nodes = nodes
             .iter()
             .map(|source| source.oldest_block)
             .min()
             .unwrap_or_default();
-        let mut writer = match tail
+        let reusable_writer = stream_state
             .writer
             .take()
-            .filter(|_| self.state.borrow().footing.is_some())
-        {
-            Some(kept) => kept,
+            .filter(|_| self.state.borrow().restorable.is_some());
+        let mut writer = match reusable_writer {
+            Some(writer) => writer,
             None => {
-                tail.avoided = Some(nodes[0].node.clone());
-                self.resume(&session, &nodes[0].node, oldest, &mut tail.last_base)
-                    .await?
+                // Blame the node in advance, because a failure of `resume` returns at once.
+                stream_state.last_failed_node = Some(nodes[0].node.clone());
+                let last_base_taken_at = &mut stream_state.last_base_taken_at;
+                self.resume(
+                    &session,
+                    &nodes[0].node,
+                    oldest_on_nodes,
+                    last_base_taken_at,
+                )
+                .await?
             }
         };
+
         let from = writer.begin_stream();
         let node = nodes
             .into_iter()
-            .find(|source| source.oldest_block <= from.next());
-        let node = node
+            .find(|source| source.oldest_block <= from.next())
             .with_context(|| format!("no node has block {} any more", from.next()))?
             .node;
+        let failures = &mut stream_state.consecutive_failures;
         let copied = self
-            .copy(&session, &node, from, &mut writer, &mut tail.failures)
+            .copy(&session, &node, from, &mut writer, failures)
             .await;
         let flushed = writer.flush().map(drop);
+
+        // On another timeline the writer is useless: the next stream must list the archive again.
         let needs_listing = copied
             .as_ref()
             .is_err_and(|error| matches!(error.downcast_ref(), Some(WriteError::OtherTimeline)));
-        tail.writer = (!needs_listing).then_some(writer);
+        stream_state.writer = (!needs_listing).then_some(writer);
         flushed?;
-        tail.avoided = copied.is_err().then(|| node.clone());
+
+        stream_state.last_failed_node = copied.is_err().then(|| node.clone());
         copied.with_context(|| format!("while reading from {node}"))
     }
 
-    /// Finds where a node's chain ends in the archive, and takes a base if nothing there can be continued.
+    /// Returns a writer that continues a node's chain from where it ends in the archive. Takes a
+    /// base first if the archive has nothing that can be continued.
     async fn resume(
         &self,
         session: &Arc<Session>,
         node: &NodeId,
-        oldest: Height,
-        last_base: &mut Option<Instant>,
+        oldest_on_nodes: Height,
+        last_base_taken_at: &mut Option<Instant>,
     ) -> anyhow::Result<SegmentWriter> {
         let head = head_of(session, node)
             .await
             .with_context(|| format!("while reading from {node}"))?;
         let mut line = head.timelines.clone();
+
         compare(&session.archive, &head)?;
         let mut catalog = session.archive.recent(&line)?;
         check_number_is_free(&catalog, line.current().into())?;
@@ -304,18 +356,21 @@ impl Archiver {
             session.watch().timeline() <= Some(line.current().into()),
             LATER_TIMELINE
         );
+
         self.state
-            .send_modify(|state| state.line = Some(line.clone()));
+            .send_modify(|state| state.timelines = Some(line.clone()));
         self.note_disowned(session, &line)?;
-        let archived = catalog.resume(&line, oldest);
-        ensure!(
-            archived
-                .as_ref()
-                .is_none_or(|route| route.end() <= head.height),
-            ArchiveError::Ahead
-        );
-        if archived.is_none() {
-            if last_base.is_some_and(|time| time.elapsed() <= RETRY_INTERVAL) {
+
+        let resumable_route = catalog.resume(&line, oldest_on_nodes);
+        let is_archive_ahead = resumable_route
+            .as_ref()
+            .is_some_and(|route| route.end() > head.height);
+        ensure!(!is_archive_ahead, ArchiveError::Ahead);
+
+        if resumable_route.is_none() {
+            // If a base was taken a moment ago and did not help, report why instead of repeating
+            // it.
+            if last_base_taken_at.is_some_and(|time| time.elapsed() <= RETRY_INTERVAL) {
                 ensure!(
                     !catalog.bases_of(&line).is_empty(),
                     ArchiveError::Missing {
@@ -326,29 +381,38 @@ impl Archiver {
                     "the nodes prune blocks faster than they are archived; keep more history on one of them (FULL_COPIES)"
                 );
             }
-            self.state
-                .send_modify(|state| (state.footing, state.failure) = (None, None));
+
+            self.state.send_modify(|state| {
+                state.restorable = None;
+                state.block_failure = None;
+            });
             let base = self
                 .take_base(session)
                 .await
                 .inspect_err(|_| self.make_room(session, &line))?;
-            *last_base = Some(Instant::now());
+            *last_base_taken_at = Some(Instant::now());
             session.retain(&base.holdings.chain_end.timelines);
-            // Unlike a stream, it shows a record that no block carries yet.
+
+            // Prefer the base's timelines: unlike a stream, a base also shows a record that no
+            // block carries yet.
             line.clone_from(&base.holdings.chain_end.timelines);
             catalog.bases.push(base);
         }
-        let found = catalog
-            .resume(&line, oldest)
-            .zip(catalog.bases_of(&line).pop());
-        let (route, base) = found.context("no node has the blocks after the base snapshot")?;
-        let footing = Footing {
+
+        let (route, base) = catalog
+            .resume(&line, oldest_on_nodes)
+            .zip(catalog.bases_of(&line).pop())
+            .context("no node has the blocks after the base snapshot")?;
+        let restorable = RestorableArchive {
             session: Arc::clone(session),
             line: line.clone(),
-            base: base.clone(),
+            newest_base: base.clone(),
         };
-        self.state
-            .send_modify(|state| (state.footing, state.stored) = (Some(footing), route.end()));
+        self.state.send_modify(|state| {
+            state.restorable = Some(restorable);
+            state.last_stored_height = route.end();
+        });
+
         Ok(SegmentWriter::new(
             session.archive.clone(),
             session.spec.clone(),
@@ -357,6 +421,7 @@ impl Archiver {
         ))
     }
 
+    /// Copies a node's blocks into segments until the stream ends. Resets `failures` on progress.
     async fn copy(
         &self,
         session: &Session,
@@ -367,31 +432,36 @@ impl Archiver {
     ) -> anyhow::Result<()> {
         let mut transfer = session.blocks(node, from).await?;
         let mut stream = transfer.reader(100);
-        let (mut due, mut is_idle) = (Instant::now() + SEGMENT_INTERVAL / 4, true);
-        let mut checked = None::<Instant>;
+        let mut next_flush_at = Instant::now() + SEGMENT_INTERVAL / 4;
+        let mut is_idle = true;
+        let mut last_checked_at = None::<Instant>;
+
         while let Some(frame) = BlockFeedFrame::read(&mut stream)? {
             is_idle &= frame.blocks.is_empty();
             for block in frame.blocks {
                 writer.take(block.into())?;
             }
-            if Instant::now() < due {
+
+            if Instant::now() < next_flush_at {
                 continue;
             }
-            due = Instant::now() + SEGMENT_INTERVAL;
-            if checked.is_none_or(|time| time.elapsed() >= CHECK_INTERVAL) {
-                checked = Some(Instant::now());
-                let footing = self
+            next_flush_at = Instant::now() + SEGMENT_INTERVAL;
+
+            if last_checked_at.is_none_or(|time| time.elapsed() >= CHECK_INTERVAL) {
+                last_checked_at = Some(Instant::now());
+                let restorable = self
                     .state
                     .borrow()
-                    .footing
+                    .restorable
                     .clone()
                     .context("the archive has lost segments, which are copied again")?;
-                session.archive.check_foundation(&footing.base)?;
-                self.note_disowned(session, &footing.line)?;
-                if session.report_end(self.known(session)).await? {
+                session.archive.check_foundation(&restorable.newest_base)?;
+                self.note_disowned(session, &restorable.line)?;
+                if session.report_end(self.archive_identity(session)).await? {
                     return Err(ArchiveError::Ahead.into());
                 }
             }
+
             if let Some(end) = writer.flush()? {
                 session.watch().skip_to(end);
                 let archived = ArchivedBlock {
@@ -399,16 +469,20 @@ impl Archiver {
                     timestamp: end.timestamp,
                     was_head_of_source_node: frame.is_at_head,
                 };
-                // Only a stream that lasts shows that a failure is over.
+
+                // Clear a failure only if the stream has made progress, or had nothing to send.
                 if end.height > from || is_idle {
                     *failures = 0;
                     self.state.send_modify(|state| {
-                        (state.stored, state.archived, state.failure) =
-                            (end.height, Some(archived), None);
+                        state.last_stored_height = end.height;
+                        state.unreported_block = Some(archived);
+                        state.block_failure = None;
                     });
                 }
             }
-            // A node that is cut off from the others takes its last block for the head.
+
+            // A node that is cut off from the others mistakes its last block for the chain's head.
+            // So when no blocks arrive, check that the registry still offers the node as a source.
             if is_idle
                 && source::nodes(&session.registry, &session.options)
                     .await?
@@ -422,7 +496,7 @@ impl Archiver {
         Ok(())
     }
 
-    /// Looks whether the chain's timeline is disowned. Its blocks are archived all the same, since
+    /// Records whether the chain's timeline is disowned. Its blocks are archived regardless, since
     /// clients have receipts for them, and the other site may be the one to stop.
     fn note_disowned(
         &self,
@@ -430,57 +504,66 @@ impl Archiver {
         line: &TimelineAncestry,
     ) -> Result<(), ArchiveError> {
         let disowned = session.disowned(line)?;
-        self.state.send_modify(|state| state.disowned = disowned);
+        self.state
+            .send_modify(|state| state.disowned_timeline = disowned);
         Ok(())
     }
 
-    /// Applies retention early if the storage refuses writes: the next base, after which it is due, may never fit.
+    /// Applies retention early if the storage refuses writes. Retention normally runs after the
+    /// next base, which may never fit.
     fn make_room(&self, session: &Session, line: &TimelineAncestry) {
         let is_due = self
             .state
             .borrow()
-            .made_room
+            .last_early_retention_at
             .is_none_or(|time| time.elapsed() > RETRY_INTERVAL);
         if is_due && session.archive.has_refused_write() {
             self.state
-                .send_modify(|state| state.made_room = Some(Instant::now()));
+                .send_modify(|state| state.last_early_retention_at = Some(Instant::now()));
             session.retain(line);
         }
     }
 
+    /// Scrubs the archive for ever, with a pause after each pass.
     async fn keep_scrubbing(&self) -> anyhow::Result<()> {
         let mut states = self.state.subscribe();
         loop {
             let state = states
-                .wait_for(|state| state.footing.is_some() && state.has_tried_registry)
+                .wait_for(|state| state.restorable.is_some() && state.has_tried_registry_backup)
                 .await?
                 .clone();
-            let Footing { session, line, .. } = state.footing.expect("it was awaited");
-            let pause = scrub::pass(&session, &line, state.stored);
-            self.state.send_modify(|state| state.scrubs += 1);
+            let RestorableArchive { session, line, .. } = state.restorable.expect("it was awaited");
+
+            let pause = scrub::pass(&session, &line, state.last_stored_height);
+            self.state
+                .send_modify(|state| state.finished_scrub_passes += 1);
             sleep(SEGMENT_INTERVAL).await;
-            // An archive that was opened again may have changed meanwhile.
+
+            // End the pause early if the archive is reopened, because it may have changed
+            // meanwhile.
             let reopened = states.wait_for(|state| {
                 state
-                    .footing
+                    .restorable
                     .as_ref()
-                    .is_some_and(|now| !Arc::ptr_eq(&now.session, &session))
+                    .is_some_and(|current| !Arc::ptr_eq(&current.session, &session))
             });
             drop(timeout(pause, reopened).await);
         }
     }
 
+    /// Copies older blocks and their receipts into packs, for ever.
     async fn keep_packing(&self) -> anyhow::Result<()> {
-        let (mut listed, mut failing_since) = (None, None::<Instant>);
+        let mut cached_listing = None;
+        let mut failing_since = None::<Instant>;
         loop {
             let ArchiverState {
-                footing,
-                stored,
-                scrubs,
+                restorable,
+                last_stored_height,
+                finished_scrub_passes,
                 ..
             } = self.state.borrow().clone();
-            let Some(footing) = footing else {
-                listed = None;
+            let Some(restorable) = restorable else {
+                cached_listing = None;
                 self.state.send_modify(|state| {
                     state.oldest_block = None;
                     state.lost_packs = BlockRanges::default();
@@ -489,13 +572,24 @@ impl Archiver {
                 sleep(MIN_BACKOFF).await;
                 continue;
             };
+
             let started = Instant::now();
-            let packed = Box::pin(self.pack(&footing, stored, scrubs, &mut listed)).await;
-            // Nodes restart, and other threads report a storage that is away.
+            let packed = Box::pin(self.pack(
+                &restorable,
+                last_stored_height,
+                finished_scrub_passes,
+                &mut cached_listing,
+            ))
+            .await;
+
+            // Report only a failure that lasts: nodes restart, and other threads report an
+            // unreachable storage. Report none if the base has the older blocks itself, as it does
+            // when the nodes' release is too old for packs.
             failing_since = packed.is_err().then(|| failing_since.unwrap_or(started));
-            // Nodes that are too old for packs provide full bases instead.
-            let is_lasting = footing.base.holdings.oldest_block == footing.base.height()
-                && failing_since.is_some_and(|since| since.elapsed() > RETRY_INTERVAL);
+            let base = &restorable.newest_base;
+            let needs_packs = base.holdings.oldest_block == base.height();
+            let is_lasting =
+                needs_packs && failing_since.is_some_and(|since| since.elapsed() > RETRY_INTERVAL);
             let failure = packed.as_ref().err().filter(|_| is_lasting).map(|error| {
                 format!(
                     "{}: older blocks are not archived: {}",
@@ -504,6 +598,7 @@ impl Archiver {
                 )
             });
             self.state.send_modify(|state| state.pack_failure = failure);
+
             match packed {
                 Ok(true) => {}
                 Ok(false) => sleep(SEGMENT_INTERVAL).await,
@@ -517,65 +612,81 @@ impl Archiver {
     /// Takes one step of packing, and returns whether there was any to take.
     async fn pack(
         &self,
-        footing: &Footing,
-        stored: Height,
-        scrubs: u64,
-        listed: &mut Option<Listing>,
+        restorable: &RestorableArchive,
+        last_stored_height: Height,
+        finished_scrub_passes: u64,
+        cached_listing: &mut Option<CachedListing>,
     ) -> anyhow::Result<bool> {
-        let Footing {
+        let RestorableArchive {
             session,
             line,
-            base,
-        } = footing;
-        let is_current = |known: &Listing| {
-            let awaits_packs = known.made_at.elapsed() > LOST_PACKS_INTERVAL
-                && !known.catalog.lost_packs(line).is_empty();
-            known.made_after == (base.id.clone(), scrubs) && !awaits_packs
+            newest_base: base,
+        } = restorable;
+
+        let is_current = |listing: &CachedListing| {
+            let should_look_for_lost_packs = listing.listed_at.elapsed() > LOST_PACKS_INTERVAL
+                && !listing.catalog.lost_packs(line).is_empty();
+            listing.newest_base_id == base.id
+                && listing.finished_scrub_passes == finished_scrub_passes
+                && !should_look_for_lost_packs
         };
-        let known = match listed.take().filter(is_current) {
-            Some(known) => known,
-            None => Listing {
-                made_after: (base.id.clone(), scrubs),
+        let listing = match cached_listing.take().filter(is_current) {
+            Some(listing) => listing,
+            None => CachedListing {
+                newest_base_id: base.id.clone(),
+                finished_scrub_passes,
                 catalog: session.archive.outline()?,
-                made_at: Instant::now(),
+                listed_at: Instant::now(),
             },
         };
-        let catalog = &mut listed.insert(known).catalog;
-        let show = |catalog: &Catalog| {
+        let catalog = &mut cached_listing.insert(listing).catalog;
+
+        let publish_coverage = |catalog: &Catalog| {
             self.state.send_modify(|state| {
                 state.oldest_block = catalog.oldest_block(line, base.height());
                 state.lost_packs = catalog.lost_packs(line);
             });
         };
-        show(catalog);
+        publish_coverage(catalog);
 
-        let before = catalog.packed(line).range_containing(base.height());
-        let stepped = packing::step(session, line, catalog, (base.height(), stored)).await;
-        // Also after a failed step: an earlier release may have left packs that no manifest
-        // records.
+        let packed_before = catalog.packed(line).range_containing(base.height());
+        let stepped =
+            packing::step(session, line, catalog, (base.height(), last_stored_height)).await;
+
+        // Record the packs even after a failed step: an earlier release may have left packs that no
+        // manifest records.
         let recorded = session.record_packs(line, catalog);
-        show(catalog);
+        publish_coverage(catalog);
 
-        // Older bases stay until the packs reach the newest one.
-        let after = catalog.packed(line).range_containing(base.height());
-        if after.map(|run| *run.start()) != before.map(|run| *run.start()) {
+        // Retention keeps older bases until the packs reach the newest base, so run it again when
+        // the packed range around that base starts at another block.
+        let packed_after = catalog.packed(line).range_containing(base.height());
+        if packed_after.map(|run| *run.start()) != packed_before.map(|run| *run.start()) {
             session.retain(line);
         }
         recorded?;
         stepped
     }
 
-    /// Serves the blocks that no running node holds. That needs no footing: new nodes may lack the blocks that would continue the archive.
+    /// Serves the blocks that no running node holds. Does not wait for a [`RestorableArchive`],
+    /// because new nodes may lack the very blocks that would continue the archive.
     async fn keep_restoring(&self) -> anyhow::Result<()> {
-        let (mut restorer, mut shown) = (Restorer::default(), None);
+        let mut restorer = Restorer::default();
+        let mut printed_failure = None;
         loop {
             sleep(2 * SEGMENT_INTERVAL).await;
-            let ArchiverState { source, line, .. } = self.state.borrow().clone();
-            let Some(session) = source else {
+            let ArchiverState {
+                history_source,
+                timelines,
+                ..
+            } = self.state.borrow().clone();
+            let Some(session) = history_source else {
                 continue;
             };
-            // Nodes verify what they get, so it costs only time if they are on another timeline.
-            let Some(line) = line.or_else(|| session.watch().line().cloned()) else {
+
+            // Until a node reports its timelines, use the archive's. Nodes verify the blocks that
+            // they get, so a wrong guess only costs time.
+            let Some(line) = timelines.or_else(|| session.watch().line().cloned()) else {
                 continue;
             };
 
@@ -583,20 +694,23 @@ impl Archiver {
                 Box::pin(restorer.run(&session, &line, self.job.args.chain.data_dir.as_deref()))
                     .await
                     .err();
-            // Other threads report a registry that is away, and earlier releases lack the route.
+
+            // Warn only of the archive's errors. Other threads report an unreachable registry, and
+            // registries of earlier releases lack the route.
             let failure = failure
                 .filter(|error| error.is::<ArchiveError>())
                 .map(|error| error_chain(error.as_ref()));
-            if let Some(failure) = failure.as_ref().filter(|_| failure != shown) {
+            if let Some(failure) = failure.as_ref().filter(|_| failure != printed_failure) {
                 output::note(&format!(
                     "warning: cannot list the archive for missing blocks: {failure}"
                 ));
             }
-            shown = failure;
+            printed_failure = failure;
         }
     }
 
-    /// Takes a base, and reports it. After a failure it pauses for longer than it took, so that retries cannot load a node.
+    /// Takes a base, and reports the outcome. After a failure, pauses for longer than the attempt
+    /// took, so that retries cannot overload a node.
     async fn take_base(&self, session: &Session) -> anyhow::Result<Base> {
         let started = Instant::now();
         let taken = Box::pin(session.take_base()).await;
@@ -607,6 +721,7 @@ impl Archiver {
             taken.as_ref().map(|new| &new.summary),
         )
         .await;
+
         match &taken {
             Ok(new) => self.announce(
                 "base",
@@ -618,64 +733,72 @@ impl Archiver {
         Ok(taken?.base)
     }
 
+    /// Repairs damage, looks for gaps between segments, and takes a base when one is due, for ever.
     async fn keep_bases(&self) -> anyhow::Result<()> {
         let interval = self.job.args.every.unwrap_or(DEFAULT_BASE_INTERVAL);
-        let (mut backoff, mut next_listing) = (SEGMENT_INTERVAL, Instant::now());
-        let (mut segments, mut next_repair) = (0, Instant::now());
+        let mut backoff = SEGMENT_INTERVAL;
+        let mut next_listing_at = Instant::now();
+        let mut segment_count = 0;
+        let mut next_repair_at = Instant::now();
+
         loop {
             sleep(backoff.min(interval)).await;
             let ArchiverState {
-                footing:
-                    Some(Footing {
+                restorable:
+                    Some(RestorableArchive {
                         session,
                         line,
-                        base,
+                        newest_base: base,
                     }),
-                failure,
+                block_failure,
                 ..
             } = self.state.borrow().clone()
             else {
                 continue;
             };
             self.make_room(&session, &line);
-            let mut needs_base = false;
-            if Instant::now() >= next_repair {
+
+            let mut repair_needs_base = false;
+            if Instant::now() >= next_repair_at {
                 let started = Instant::now();
-                needs_base = Box::pin(repair::all(&session, &line, &base)).await;
-                // Repairs that keep failing must not load the nodes.
-                next_repair = Instant::now() + RETRY_INTERVAL.min(20 * started.elapsed());
+                repair_needs_base = Box::pin(repair::all(&session, &line, &base)).await;
+                // Pause in proportion to the work, so that failing repairs do not load the nodes.
+                next_repair_at = Instant::now() + RETRY_INTERVAL.min(20 * started.elapsed());
             }
-            if failure.is_some() {
+            if block_failure.is_some() {
                 continue;
             }
-            if Instant::now() >= next_listing {
-                let stored = self.state.borrow().stored;
+
+            // If the segments do not reach the last stored block, some were lost. Clearing
+            // `restorable` makes the block thread copy them again.
+            if Instant::now() >= next_listing_at {
+                let stored = self.state.borrow().last_stored_height;
                 if stored > base.height()
                     && let Ok(catalog) = session.archive.recent(&line)
                 {
-                    segments = catalog.segments.len();
+                    segment_count = catalog.segments.len();
                     let route = catalog.route(&line, stored);
                     if route.is_none_or(|route| route.end() != stored) {
-                        self.state.send_modify(|state| state.footing = None);
+                        self.state.send_modify(|state| state.restorable = None);
                     }
                 }
-                next_listing = Instant::now() + list_pause(segments);
+                next_listing_at = Instant::now() + list_pause(segment_count);
             }
-            // A timeline with its own base no longer depends on its parent.
-            let age = UNIX_EPOCH.elapsed()?.as_secs().abs_diff(base.taken);
-            if !needs_base
-                && age < interval.as_secs()
-                && base.holdings.chain_end.timelines.0.len() >= line.0.len()
-            {
+
+            let base_age_secs = UNIX_EPOCH.elapsed()?.as_secs().abs_diff(base.taken);
+            let is_base_due = base_age_secs >= interval.as_secs();
+            // A new timeline gets its own base, so that it does not depend on its parent.
+            let has_new_timeline = base.holdings.chain_end.timelines.0.len() < line.0.len();
+            if !(repair_needs_base || is_base_due || has_new_timeline) {
                 continue;
             }
+
             backoff = match self.take_base(&session).await {
                 Ok(base) => {
                     self.state.send_modify(|state| {
-                        state
-                            .footing
-                            .iter_mut()
-                            .for_each(|footing| footing.base = base.clone());
+                        if let Some(restorable) = &mut state.restorable {
+                            restorable.newest_base = base.clone();
+                        }
                     });
                     session.retain(&base.holdings.chain_end.timelines);
                     SEGMENT_INTERVAL
@@ -691,29 +814,47 @@ impl Archiver {
         }
     }
 
+    /// Reports progress to the registry, and keeps the registry's backup in the archive current,
+    /// for ever.
     async fn keep_reporting(&self) -> anyhow::Result<()> {
-        let (mut registry, mut saved, mut own_failure) = (None, None, None);
-        let (mut shown, mut is_announced) = (None::<String>, false);
+        let mut registry = None;
+        let mut saved_backup = None;
+        let mut report_failure = None;
+        let mut printed_failure = None::<String>;
+        let mut is_announced = false;
+
         loop {
+            // Copy the state and take its unreported block under one lock.
             let mut state = ArchiverState::default();
             self.state.send_modify(|shared| {
                 state = ArchiverState {
-                    archived: shared.archived.take(),
+                    unreported_block: shared.unreported_block.take(),
                     ..shared.clone()
                 }
             });
-            let footing = state.footing;
+
+            let restorable = state.restorable;
+            let is_all_lost = state.is_total_loss && state.block_failure.is_some();
             let mut progress = ArchiverReport {
-                newest_restorable_block: state.archived.filter(|_| footing.is_some()),
-                first_unrestorable_block: (state.is_lost && state.failure.is_some())
-                    .then_some(Height(0)),
-                failure: state.failure.or(own_failure.take()).or(state.pack_failure),
+                newest_restorable_block: state.unreported_block.filter(|_| restorable.is_some()),
+                first_unrestorable_block: is_all_lost.then_some(Height(0)),
+                failure: state
+                    .block_failure
+                    .or(report_failure.take())
+                    .or(state.pack_failure),
                 ..Default::default()
             };
-            if let Some(Footing { session, base, .. }) = &footing {
+            if let Some(RestorableArchive {
+                session,
+                newest_base,
+                ..
+            }) = &restorable
+            {
                 let url = self.job.url.to_string();
-                progress.oldest_block = state.oldest_block.or(Some(base.holdings.oldest_block));
-                progress.archive_identity = Some(self.known(session));
+                progress.oldest_block = state
+                    .oldest_block
+                    .or(Some(newest_base.holdings.oldest_block));
+                progress.archive_identity = Some(self.archive_identity(session));
                 session.findings.amend(&mut progress, &url);
 
                 if !state.lost_packs.is_empty() {
@@ -721,40 +862,50 @@ impl Archiver {
                     progress.failure.get_or_insert(failure);
                     progress.last_verified_block = None;
                 }
-                if let Some(timeline) = state.disowned {
+                if let Some(timeline) = state.disowned_timeline {
                     progress.disowned_timeline = Some(timeline.epoch);
-                    // A registry of 0.6 knows only this field.
+                    // Also set `failure`, because a registry of release 0.6 reads only that field.
                     progress.failure = Some(format!("{url}: {}", Disowned(timeline)));
                 }
             }
-            if let Some(failure) = progress
-                .failure
-                .as_ref()
-                .filter(|_| progress.failure != shown)
+
+            if let Some(failure) = &progress.failure
+                && progress.failure != printed_failure
             {
                 output::note(&format!("warning: {failure}"));
                 is_announced = false;
             }
-            shown.clone_from(&progress.failure);
-            let (archived, has_footing) = (progress.newest_restorable_block, footing.is_some());
-            let save = async |revision: Hash| match footing {
-                Some(footing) => Box::pin(keep_registry(footing, revision, &mut saved)).await,
+            printed_failure.clone_from(&progress.failure);
+
+            let archived = progress.newest_restorable_block;
+            let is_restorable = restorable.is_some();
+            let save = async |revision: Hash| match restorable {
+                Some(restorable) => {
+                    Box::pin(keep_registry(restorable, revision, &mut saved_backup)).await
+                }
                 None => Ok(()),
             };
+            // The client is put back only on success, so a failure makes the next report look for
+            // the registry again.
             let reported = async {
                 let client = registry.take().map_or_else(|| self.job.registry(), Ok)?;
                 Box::pin(report(&client, progress, save)).await?;
                 registry = Some(client);
                 anyhow::Ok(())
             };
-            own_failure = reported
+            report_failure = reported
                 .await
                 .err()
                 .map(|error| format!("{}: {}", self.job.url, error_chain(error.as_ref())));
             self.state
-                .send_modify(|state| state.has_tried_registry = has_footing);
-            let is_news = !is_announced && shown.is_none() && own_failure.is_none();
-            if let Some(block) = archived.filter(|block| block.was_head_of_source_node && is_news) {
+                .send_modify(|state| state.has_tried_registry_backup = is_restorable);
+
+            let may_announce =
+                !is_announced && printed_failure.is_none() && report_failure.is_none();
+            if let Some(block) = archived
+                && block.was_head_of_source_node
+                && may_announce
+            {
                 self.announce(
                     "following",
                     block.height,
@@ -762,53 +913,58 @@ impl Archiver {
                 );
                 is_announced = true;
             }
-            sleep(if saved.is_some() || own_failure.is_some() {
+
+            let pause = if saved_backup.is_some() || report_failure.is_some() {
                 SEGMENT_INTERVAL
             } else {
                 SEGMENT_INTERVAL / 4
-            })
-            .await;
+            };
+            sleep(pause).await;
         }
     }
 
-    fn known(&self, session: &Session) -> BackupArchiveIdentity {
+    fn archive_identity(&self, session: &Session) -> BackupArchiveIdentity {
         BackupArchiveIdentity {
-            location_hash: self.job.place(),
+            location_hash: self.job.location_hash(),
             encryption_key_fingerprint: session.archive.fingerprint(),
             is_archiver_supervised: self.job.args.supervised,
         }
     }
 
     fn announce(&self, event: &str, height: Height, text: &str) {
-        match self.job.args.output.json {
-            // The backup goes on when nobody reads the output any more.
-            true => drop(output::print(&format!(
-                "{}\n",
-                json!({ "event": event, "height": height })
-            ))),
-            false => output::note(&format!("{text} {height}")),
+        if self.job.args.output.json {
+            // Ignore a failure to print: the backup must go on when nobody reads the output.
+            let event = json!({ "event": event, "height": height });
+            drop(output::print(&format!("{event}\n")));
+        } else {
+            output::note(&format!("{text} {height}"));
         }
     }
 }
 
-/// Returns the pause after a listing. It goes by size and not by duration, so that one stall does not hide gaps for an hour.
+/// Returns the pause after a listing. The pause depends on the number of segments, not on how long
+/// the listing took, so that one stall does not hide gaps for an hour.
 pub(super) fn list_pause(segments: usize) -> Duration {
     let pause = LIST_PAUSE_PER_SEGMENT * u32::try_from(segments).unwrap_or(u32::MAX);
     pause.clamp(CHECK_INTERVAL, MAX_LIST_PAUSE)
 }
 
-/// Reports progress, but its block only after `save` has stored the registry's current revision: a restore needs the settings and
-/// the validators that go with that block.
+/// Reports progress to the registry. Holds back the newest restorable block until `save` has stored
+/// the registry's current revision, because a restore needs the settings and the validators that go
+/// with that block.
 pub(super) async fn report(
     client: &RegistryClient,
     mut progress: ArchiverReport,
     save: impl AsyncFnOnce(Hash) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     const PATH: &str = "/backup/progress";
+
     let archived = progress.newest_restorable_block.take();
     let response = client.post(PATH, &progress).await?;
     let receipt: ArchiverReportResponse = client.whole(response).await?.json()?;
+
     save(receipt.registry_backup_revision).await?;
+
     if archived.is_some() {
         progress.newest_restorable_block = archived;
         client.whole(client.post(PATH, &progress).await?).await?;
@@ -817,41 +973,44 @@ pub(super) async fn report(
 }
 
 /// The backup of the registry that an archive has.
-struct Saved {
-    footing: Footing,
+struct SavedRegistryBackup {
+    saved_in: RestorableArchive,
     revision: Hash,
-    checked: Instant,
+    last_checked_at: Instant,
 }
 
 /// Stores the registry's backup if it has changed, or is gone. It is also stored with each base,
 /// since Object Lock protects only recent uploads.
 async fn keep_registry(
-    footing: Footing,
+    restorable: RestorableArchive,
     revision: Hash,
-    saved: &mut Option<Saved>,
+    saved: &mut Option<SavedRegistryBackup>,
 ) -> anyhow::Result<()> {
-    let (session, timeline) = (&footing.session, footing.line.current());
-    let is_current = |known: &Saved| {
-        known.revision == revision
-            && known.footing.line == footing.line
-            && known.footing.base.id == footing.base.id
-            && Arc::ptr_eq(&known.footing.session, session)
+    let session = &restorable.session;
+    let timeline = restorable.line.current();
+
+    let is_current = |backup: &SavedRegistryBackup| {
+        backup.revision == revision
+            && backup.saved_in.line == restorable.line
+            && backup.saved_in.newest_base.id == restorable.newest_base.id
+            && Arc::ptr_eq(&backup.saved_in.session, session)
     };
-    let known = saved.take().filter(is_current);
-    if known
+    let current_backup = saved.take().filter(is_current);
+    let is_recently_checked = current_backup
         .as_ref()
-        .is_some_and(|known| known.checked.elapsed() < CHECK_INTERVAL)
-    {
-        *saved = known;
+        .is_some_and(|backup| backup.last_checked_at.elapsed() < CHECK_INTERVAL);
+    if is_recently_checked {
+        *saved = current_backup;
         return Ok(());
     }
-    if known.is_none() || !session.archive.has_registry(timeline.into())? {
+
+    if current_backup.is_none() || !session.archive.has_registry(timeline.into())? {
         session.save_registry(timeline).await?;
     }
-    *saved = Some(Saved {
-        footing,
+    *saved = Some(SavedRegistryBackup {
+        saved_in: restorable,
         revision,
-        checked: Instant::now(),
+        last_checked_at: Instant::now(),
     });
     Ok(())
 }
@@ -859,10 +1018,9 @@ async fn keep_registry(
 /// Returns the position of a node's head.
 async fn head_of(session: &Session, node: &NodeId) -> anyhow::Result<ChainEndSummary> {
     let mut transfer = session.blocks(node, Height(u64::MAX)).await?;
-    let (mut stream, mut history) = (
-        transfer.reader(100),
-        HistoryVerifier::new(session.spec.clone()),
-    );
+    let mut stream = transfer.reader(100);
+    let mut history = HistoryVerifier::new(session.spec.clone());
+
     loop {
         let frame = BlockFeedFrame::read(&mut stream)?.context("its stream ended early")?;
         for block in frame.blocks {

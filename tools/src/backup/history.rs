@@ -13,7 +13,7 @@ use crate::history::{HistoryReader, archive::ArchivedBlocks};
 /// Blocks that the archive could not supply are tried again after this long, and then at doubling
 /// intervals.
 const MIN_RETRY_PAUSE: Duration = Duration::from_secs(5);
-/// The longest pause while the archive lists some of those blocks, which it then could not read.
+/// The longest pause while the archive lists some of the missing blocks, but could not read them.
 const MAX_PAUSE_IF_LISTED: Duration = Duration::from_secs(60);
 /// The longest pause otherwise. Each attempt lists the whole archive, and an accepted loss lasts
 /// for ever.
@@ -22,20 +22,19 @@ const MAX_PAUSE_IF_ABSENT: Duration = Duration::from_secs(300);
 /// Serves missing blocks from an archive whenever there are some.
 #[derive(Default)]
 pub(super) struct Restorer {
-    last: Option<Attempt>,
+    last_attempt: Option<Attempt>,
 }
 
 /// An attempt to serve the missing blocks.
 struct Attempt {
-    /// The blocks that were still missing afterwards.
-    left: BlockRanges,
-    ended: Instant,
-    /// How long those blocks are left alone.
-    pause: Duration,
+    still_missing: BlockRanges,
+    ended_at: Instant,
+    /// How long to wait before the blocks in `still_missing` are tried again.
+    retry_pause: Duration,
 }
 
 impl Restorer {
-    /// Asks the registry, and serves until the archive has nothing more to give.
+    /// Asks the registry which blocks are missing, and serves all of them that the archive has.
     pub(super) async fn run(
         &mut self,
         session: &Session,
@@ -45,18 +44,20 @@ impl Restorer {
         let reader = HistoryReader::new(&session.registry, None);
         let missing = reader.ask().await?.missing_blocks;
         if missing.is_empty() {
-            self.last = None;
+            self.last_attempt = None;
             return Ok(());
         }
 
-        let has_tried_all = |last: &&Attempt| missing.without(&last.left).is_empty();
-        let pause = match self.last.as_ref().filter(has_tried_all) {
-            Some(last) if last.ended.elapsed() < last.pause => return Ok(()),
-            Some(last) => 2 * last.pause,
+        // Back off only if the last attempt covered every block that is missing.
+        let has_tried_all = |last: &&Attempt| missing.without(&last.still_missing).is_empty();
+        let pause = match self.last_attempt.as_ref().filter(has_tried_all) {
+            Some(last) if last.ended_at.elapsed() < last.retry_pause => return Ok(()),
+            Some(last) => 2 * last.retry_pause,
             None => MIN_RETRY_PAUSE,
         };
 
-        let (archive, spec) = (Arc::clone(&session.archive), Arc::clone(&session.spec));
+        let archive = Arc::clone(&session.archive);
+        let spec = Arc::clone(&session.spec);
         let mut history = ArchivedBlocks::new(
             archive,
             spec,
@@ -64,21 +65,22 @@ impl Restorer {
             line,
         );
         history.spare_dir = spare_dir.map(Path::to_owned);
+
         let found = missing.intersection(&history.holds());
         if !found.is_empty() {
             output::note(&format!("Offering {found}, which no running node holds"));
         }
-        let left = reader.serve(Box::new(history)).await?;
+        let still_missing = reader.serve(Box::new(history)).await?;
 
-        let max_pause = if left.intersection(&found).is_empty() {
+        let max_pause = if still_missing.intersection(&found).is_empty() {
             MAX_PAUSE_IF_ABSENT
         } else {
             MAX_PAUSE_IF_LISTED
         };
-        self.last = Some(Attempt {
-            left,
-            ended: Instant::now(),
-            pause: pause.min(max_pause),
+        self.last_attempt = Some(Attempt {
+            still_missing,
+            ended_at: Instant::now(),
+            retry_pause: pause.min(max_pause),
         });
         Ok(())
     }

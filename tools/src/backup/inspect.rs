@@ -53,7 +53,7 @@ pub(super) struct VerifyArgs {
 
 /// How an archive is inspected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Depth {
+enum InspectionDepth {
     /// By the names of its objects.
     Names,
     /// By reading them.
@@ -61,14 +61,16 @@ enum Depth {
 }
 
 impl InspectArgs {
-    /// Returns the place, and these arguments with the secrets of the settings where they name none.
+    /// Returns the backup's URL, and the arguments to open it with. If no backup is named, the URL
+    /// and any secrets that are not given come from the settings.
     fn resolve(&self, sources: &Sources) -> Result<(BackupUrl, Self), Usage> {
         let setting = |name| Some(PathBuf::from(sources.get(Role::Registry, name)?.text));
         let mut args = self.clone();
         if let Some(named) = &self.backup {
             return Ok((url_of(named)?, args));
         }
-        let place = setting("BACKUP_URL").ok_or_else(|| {
+
+        let location = setting("BACKUP_URL").ok_or_else(|| {
             Usage("name a backup, or with --config the settings that have BACKUP_URL".to_owned())
         })?;
         let access = &mut args.access;
@@ -80,16 +82,18 @@ impl InspectArgs {
             .credentials_file
             .take()
             .or_else(|| setting("BACKUP_CREDENTIALS_FILE"));
-        Ok((url_of(&place)?, args))
+        Ok((url_of(&location)?, args))
     }
 }
 
 /// Returns a block's time in RFC 3339.
 pub(crate) fn block_time(timestamp: u64) -> String {
     /// The end of the year 9999.
-    const LATEST: u64 = 253_402_300_799;
-    humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(timestamp.min(LATEST)))
-        .to_string()
+    const MAX_TIMESTAMP: u64 = 253_402_300_799;
+    humantime::format_rfc3339_seconds(
+        UNIX_EPOCH + Duration::from_secs(timestamp.min(MAX_TIMESTAMP)),
+    )
+    .to_string()
 }
 
 /// Lists what can be restored.
@@ -97,28 +101,31 @@ pub(super) fn list(args: &InspectArgs, sources: &Sources) -> anyhow::Result<Exit
     let (url, args) = args.resolve(sources)?;
     let Some(directory) = plain_directory(&url) else {
         let password = args.access.password()?;
-        return archive(&args, &url, &password, sources, Depth::Names);
+        return inspect_archive(&args, &url, &password, sources, InspectionDepth::Names);
     };
-    let all = Single::at(directory)
+
+    // The directory is either one backup, or holds several.
+    let manifests = Single::at(directory)
         .manifest()
         .map_or_else(|_| target::all_in(directory), |one| vec![one]);
-    ensure!(!all.is_empty(), "{url}: {}", ArchiveError::NoArchive);
-    let rows = all.iter().map(|one| {
+    ensure!(!manifests.is_empty(), "{url}: {}", ArchiveError::NoArchive);
+    let rows = manifests.iter().map(|manifest| {
         [
-            one.name.clone(),
-            one.summary.height.to_string(),
-            one.oldest_block.to_string(),
-            one.time.clone(),
+            manifest.name.clone(),
+            manifest.summary.height.to_string(),
+            manifest.oldest_block.to_string(),
+            manifest.time.clone(),
         ]
         .map(table::plain)
     });
-    match args.output.json {
-        true => output::print_json(&json!({ "backups": all }))?,
-        false => output::print(&table::render(
+    if args.output.json {
+        output::print_json(&json!({ "backups": manifests }))?;
+    } else {
+        output::print(&table::render(
             ["BACKUP", "HEIGHT", "OLDEST BLOCK", "TAKEN"],
             &Vec::from_iter(rows),
             false,
-        ))?,
+        ))?;
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -133,7 +140,7 @@ pub(super) async fn verify(given: &VerifyArgs, sources: &Sources) -> anyhow::Res
             let accepted = forget_lost_packs(&listed.archive).with_context(|| url.to_string())?;
             output::note(&format!("The loss of {accepted} is accepted."));
         }
-        return archive(&args, &url, &password, sources, Depth::Contents);
+        return inspect_archive(&args, &url, &password, sources, InspectionDepth::Contents);
     };
 
     ensure!(
@@ -143,23 +150,25 @@ pub(super) async fn verify(given: &VerifyArgs, sources: &Sources) -> anyhow::Res
         ))
     );
     let outcome = verify_single(directory, args.access.password_file.as_deref()).await?;
-    match args.output.json {
-        true => output::print_json(&outcome)?,
-        false => output::print(&outcome.text("is valid"))?,
+    if args.output.json {
+        output::print_json(&outcome)?;
+    } else {
+        output::print(&outcome.text("is valid"))?;
     }
     Ok(ExitCode::SUCCESS)
 }
 
 /// A timeline as it is printed.
 #[derive(Serialize)]
-struct Shown {
+struct TimelineReport {
     timeline: Epoch,
     /// What `--timeline` takes, where another timeline has the same number.
     #[serde(skip_serializing_if = "Option::is_none")]
     full_name: Option<String>,
     /// First and last height of each range.
     restorable: Vec<(Height, Height)>,
-    /// The heights below those, which are intact, but from which the chain cannot restart.
+    /// The heights below the restorable ones, which are intact, but from which the chain cannot
+    /// restart.
     #[serde(skip_serializing_if = "Option::is_none")]
     not_restorable: Option<NotRestorable>,
     /// The lowest block that comes back with the last restorable one.
@@ -179,10 +188,11 @@ struct NotRestorable {
     refusal: RestartRefusal,
 }
 
-impl Shown {
-    /// Describes a timeline. `refusal` is that of its highest block from which no restart works.
+impl TimelineReport {
+    /// Describes a timeline. `refusal` concerns the highest block from which the chain cannot
+    /// restart.
     fn of(listed: &Listed, branch: &Branch, refusal: Option<RestartRefusal>) -> Self {
-        let last = branch
+        let last_position = branch
             .newest
             .as_ref()
             .filter(|newest| newest.height == branch.end);
@@ -194,12 +204,13 @@ impl Shown {
             .iter()
             .map(|range| (lowest_accepted.max(*range.start()), *range.end()))
             .filter(|(first, last)| first <= last);
-        let is_twin = |other: &Branch| other.id != branch.id && other.id.epoch == branch.id.epoch;
-        let has_twin = listed.branches.iter().any(is_twin);
+        let has_same_number =
+            |other: &Branch| other.id != branch.id && other.id.epoch == branch.id.epoch;
+        let is_number_ambiguous = listed.branches.iter().any(has_same_number);
 
         Self {
             timeline: branch.id.epoch,
-            full_name: has_twin.then(|| branch.id.to_string()),
+            full_name: is_number_ambiguous.then(|| branch.id.to_string()),
             not_restorable: refusal.map(|refusal| NotRestorable {
                 up_to: refusal.height(),
                 code: refusal.code(),
@@ -211,7 +222,7 @@ impl Shown {
             restorable: restorable.collect(),
             last_block: branch.end,
             disowned: branch.is_disowned,
-            last_block_time: last.map(|last| block_time(last.timestamp)),
+            last_block_time: last_position.map(|last| block_time(last.timestamp)),
             bases: listed
                 .catalog
                 .bases
@@ -221,7 +232,7 @@ impl Shown {
         }
     }
 
-    /// Returns what the timeline has lost.
+    /// Returns a description of each loss of blocks in the timeline.
     fn losses(&self, listed: &Listed, branch: &Branch) -> Vec<String> {
         let mut losses = Vec::new();
         if let Some(newest) = &branch.newest {
@@ -238,9 +249,9 @@ impl Shown {
             }
         }
 
-        let good = listed.ranges(branch).last().map(|range| *range.end());
-        if good < Some(self.last_block) {
-            losses.push(shortfall(good, self.last_block));
+        let last_restorable = listed.ranges(branch).last().map(|range| *range.end());
+        if last_restorable < Some(self.last_block) {
+            losses.push(shortfall(last_restorable, self.last_block));
         }
         losses
     }
@@ -306,7 +317,8 @@ fn read_all(listed: &mut Listed, url: &BackupUrl) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Checks that the registry's backup is there, and that the password opens it. Returns its contents.
+/// Checks that the registry's backup is there, and that the password opens it. Returns its
+/// contents.
 fn check_registry(listed: &Listed, password: &Password) -> anyhow::Result<Contents> {
     let (key, json) = registry_backup::decrypt(password, &listed.archive.registry()?)?;
     if key.is_none() {
@@ -315,8 +327,8 @@ fn check_registry(listed: &Listed, password: &Password) -> anyhow::Result<Conten
     Ok(serde_json::from_slice(&json)?)
 }
 
-/// Returns the faults of the timelines, and warns of what is none.
-fn faults_of_timelines(listed: &Listed, timelines: &[Shown]) -> Vec<String> {
+/// Returns the faults of the timelines. Prints warnings for problems that do not fail the check.
+fn faults_of_timelines(listed: &Listed, timelines: &[TimelineReport]) -> Vec<String> {
     if timelines.is_empty() {
         return vec!["the archive has no base snapshot yet".to_owned()];
     }
@@ -325,21 +337,21 @@ fn faults_of_timelines(listed: &Listed, timelines: &[Shown]) -> Vec<String> {
     let latest = live.map(|branch| branch.id).max();
 
     let mut faults = Vec::new();
-    for (shown, branch) in timelines.iter().zip(&listed.branches) {
-        let number = shown.timeline;
-        for loss in shown.losses(listed, branch) {
+    for (report, branch) in timelines.iter().zip(&listed.branches) {
+        let number = report.timeline;
+        for loss in report.losses(listed, branch) {
             // Nothing repairs a disowned timeline, and it must not fail the check of the live ones.
-            if shown.disowned {
+            if report.disowned {
                 output::note(&format!("warning: disowned timeline {number}: {loss}"));
             } else {
                 faults.push(format!("timeline {number}: {loss}"));
             }
         }
 
-        if let Some(NotRestorable { refusal, .. }) = &shown.not_restorable {
+        if let Some(NotRestorable { refusal, .. }) = &report.not_restorable {
             let text = format!("timeline {number}: {refusal}. {SUCCESSOR_ADVICE}");
             let is_latest = Some(branch.id) == latest;
-            if is_latest && shown.restorable.is_empty() {
+            if is_latest && report.restorable.is_empty() {
                 faults.push(text);
             } else {
                 output::note(&format!("warning: {text}"));
@@ -347,7 +359,7 @@ fn faults_of_timelines(listed: &Listed, timelines: &[Shown]) -> Vec<String> {
         }
 
         // Such a gap is normal where nodes pruned blocks before they were archived.
-        let stranded = shown.stranded(listed, branch);
+        let stranded = report.stranded(listed, branch);
         if !stranded.is_empty() {
             output::note(&format!(
                 "warning: timeline {number}: a gap in its history keeps {stranded} out of a restore of its last block"
@@ -357,15 +369,16 @@ fn faults_of_timelines(listed: &Listed, timelines: &[Shown]) -> Vec<String> {
     faults
 }
 
-fn archive(
+/// Prints what can be restored from an archive. Fails if the archive has any fault.
+fn inspect_archive(
     args: &InspectArgs,
     url: &BackupUrl,
     password: &Password,
     sources: &Sources,
-    depth: Depth,
+    depth: InspectionDepth,
 ) -> anyhow::Result<ExitCode> {
     let mut listed = Listed::open(url, &args.access, password, sources)?;
-    if depth == Depth::Contents {
+    if depth == InspectionDepth::Contents {
         read_all(&mut listed, url)?;
     }
 
@@ -378,7 +391,7 @@ fn archive(
     let mut timelines = Vec::new();
     for branch in &listed.branches {
         let refusal = restartable::last_refusal(&listed, branch, highest)?;
-        timelines.push(Shown::of(&listed, branch, refusal));
+        timelines.push(TimelineReport::of(&listed, branch, refusal));
     }
 
     faults.extend(listed.lost.iter().map(ToString::to_string));
@@ -387,12 +400,12 @@ fn archive(
     if args.output.json {
         output::print_json(&json!({
             "genesis_hash": listed.archive.genesis(),
-            "verified": depth == Depth::Contents,
+            "verified": depth == InspectionDepth::Contents,
             "timelines": timelines,
             "faults": faults,
         }))?;
     } else {
-        let rows: Vec<_> = timelines.iter().map(Shown::cells).collect();
+        let rows: Vec<_> = timelines.iter().map(TimelineReport::cells).collect();
         output::print(&table::render(
             [
                 "TIMELINE",
@@ -408,23 +421,24 @@ fn archive(
 
     ensure!(faults.is_empty(), "{url}:\n  {}", faults.join("\n  "));
     output::note(match depth {
-        Depth::Contents => {
+        InspectionDepth::Contents => {
             "These heights are verified. A missing end cannot be detected, so check the time of the last block."
         }
-        Depth::Names => {
+        InspectionDepth::Names => {
             "This goes by the names of the objects; `axolotl backup verify` checks their contents."
         }
     });
     Ok(ExitCode::SUCCESS)
 }
 
-/// Without the password, the registry's part is checked for damage only.
+/// Verifies one backup. Without the password, the registry's part is checked for damage only.
 pub(super) async fn verify_single(
     path: &Path,
     password_file: Option<&Path>,
 ) -> anyhow::Result<Outcome> {
     let started = Instant::now();
     let password = read_password(password_file)?;
+
     let backup = Single::at(path);
     let mut manifest = backup.manifest()?;
     let spec = backup.read_genesis(env::temp_dir()).await?;

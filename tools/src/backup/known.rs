@@ -1,4 +1,5 @@
-//! The archives that the registry remembers. An unmounted share looks like an empty directory, and must not get a new archive.
+//! The archives that the registry remembers. An unmounted network share looks like an empty
+//! directory. Without this memory, the archiver would start a new archive there.
 
 use std::{
     path::{self, Path, PathBuf},
@@ -36,8 +37,9 @@ pub(super) struct StartOverArgs {
     pub(super) chain: ChainArgs,
 }
 
-/// Returns the name by which the registry knows a place. It follows no links, since they may be gone with the share.
-pub(super) fn place(url: &BackupUrl, mounted_from: Option<&Path>) -> Hash {
+/// Returns the hash by which the registry identifies an archive's location. Does not resolve
+/// symbolic links, since they may disappear with the share.
+pub(super) fn location_hash(url: &BackupUrl, mounted_from: Option<&Path>) -> Hash {
     let name = match url {
         BackupUrl::Bucket(bucket) => {
             let server = bucket
@@ -58,26 +60,29 @@ pub(super) fn place(url: &BackupUrl, mounted_from: Option<&Path>) -> Hash {
     Hash::sha256(name.as_bytes())
 }
 
-/// Returns the fingerprint of the archive that has worked at a place.
-pub(super) async fn key_at(registry: &RegistryClient, place: Hash) -> anyhow::Result<Option<Hash>> {
+/// Returns the key fingerprint of the last archive that worked at a location.
+pub(super) async fn fingerprint_at(
+    registry: &RegistryClient,
+    location: Hash,
+) -> anyhow::Result<Option<Hash>> {
     let known: Vec<BackupArchiveIdentity> = match registry.read(PATH).await {
-        // A registry of 0.4.
+        // A registry of release 0.4 lacks this route.
         Err(error) if is_absent(&error) => return Ok(None),
         known => known?,
     };
     Ok(known
         .iter()
-        .rfind(|archive| archive.location_hash == place)
+        .rfind(|archive| archive.location_hash == location)
         .map(|archive| archive.encryption_key_fingerprint))
 }
 
-/// Opens a place for writing. Where an archive is `known`, it creates nothing.
+/// Opens a location for writing. Creates nothing if the registry remembers an archive there.
 pub(super) fn store(
     url: &BackupUrl,
     credentials: &Credentials,
-    known: Option<Hash>,
+    known_fingerprint: Option<Hash>,
 ) -> Result<Store, ArchiveError> {
-    if known.is_none() {
+    if known_fingerprint.is_none() {
         return Store::create(url, credentials);
     }
     match Store::append(url, credentials) {
@@ -87,7 +92,8 @@ pub(super) fn store(
     }
 }
 
-/// Has the registry forget its archives. Fails unless that helps the archiver.
+/// Makes the registry forget its archives. Fails if the archiver still reports a failure
+/// afterwards.
 pub(super) async fn start_over(
     args: &StartOverArgs,
     sources: &Sources,
@@ -98,14 +104,15 @@ pub(super) async fn start_over(
     let known: Vec<BackupArchiveIdentity> = registry.read(PATH).await?;
     registry.command(Method::DELETE, PATH, None).await?;
     await_archiver(&registry).await?;
-    match args.output.json {
-        true => output::print_json(&json!({ "forgotten": known.len() }))?,
-        false if known.is_empty() => {
-            output::print("The chain has had no archive, so none prevents a new one.\n")?;
-        }
-        false => output::print(
+
+    if args.output.json {
+        output::print_json(&json!({ "forgotten": known.len() }))?;
+    } else if known.is_empty() {
+        output::print("The chain has had no archive, so none prevents a new one.\n")?;
+    } else {
+        output::print(
             "The archiver may now start a new archive. `axolotl status` shows when it has a restorable block.\n",
-        )?,
+        )?;
     }
     Ok(ExitCode::SUCCESS)
 }

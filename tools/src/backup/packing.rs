@@ -1,4 +1,5 @@
-//! Copies history from the nodes into packs: the newest first, so that each step extends what a restore brings back.
+//! Copies history from the nodes into packs: the newest first, so that each step extends what a
+//! restore brings back.
 
 use std::ops::RangeInclusive;
 
@@ -10,9 +11,10 @@ use axolotl_common::{BlockRanges, Height, NodeId, registry_api::BackupSource};
 use super::{session::Session, source};
 use crate::history::HistoryReader;
 
-/// Most blocks of one step. Above the newest base, so many are awaited, to keep packs large.
+/// The number of blocks in a full step. Blocks above the newest base wait until there are this
+/// many, so that packs stay large.
 const STEP_BLOCKS: u64 = 65_536;
-/// Fewest blocks that are packed early because the nodes prune.
+/// The fewest blocks that are packed early, before the nodes prune them.
 const MIN_EARLY_BLOCKS: u64 = 64;
 
 /// The node or its registry runs a release before 0.6.
@@ -22,40 +24,47 @@ struct NoReceipts;
 
 /// Where the chain and its archive stand.
 #[derive(Clone, Copy, Debug)]
-struct Heights {
-    /// The chain's first block.
-    first: Height,
+struct PackingHeights {
+    first_of_chain: Height,
     /// The oldest block that some node holds.
-    oldest: Height,
-    /// The newest base.
-    base: Height,
-    /// The last archived block.
-    stored: Height,
+    oldest_on_nodes: Height,
+    newest_base: Height,
+    last_archived: Height,
 }
 
-/// Returns the blocks to pack next, apart from the `settled` ones.
-fn next_step(settled: &BlockRanges, at: Heights) -> Option<RangeInclusive<Height>> {
-    let oldest = at.oldest.max(at.first);
-    let mut missing = BlockRanges::of(oldest, at.stored.max(at.base)).without(settled);
-    let tail = missing.without(&BlockRanges::of(oldest, at.base));
-    // Receipts must be packed before the nodes prune them.
-    let awaited = match oldest > at.first {
-        true => (at.stored.0.saturating_sub(oldest.0) / 2).clamp(MIN_EARLY_BLOCKS, STEP_BLOCKS),
-        false => STEP_BLOCKS,
+/// Returns the blocks to pack next. Skips the `settled` blocks, which are packed or unavailable.
+fn next_step(settled: &BlockRanges, heights: PackingHeights) -> Option<RangeInclusive<Height>> {
+    let oldest = heights.oldest_on_nodes.max(heights.first_of_chain);
+    let newest = heights.last_archived.max(heights.newest_base);
+    let mut missing = BlockRanges::of(oldest, newest).without(settled);
+
+    // Blocks above the newest base wait until there are enough of them. If the nodes prune, wait
+    // for only half of the blocks that they hold, so that receipts are packed before they are
+    // pruned.
+    let above_base = missing.without(&BlockRanges::of(oldest, heights.newest_base));
+    let nodes_prune = oldest > heights.first_of_chain;
+    let min_blocks = if nodes_prune {
+        (heights.last_archived.0.saturating_sub(oldest.0) / 2).clamp(MIN_EARLY_BLOCKS, STEP_BLOCKS)
+    } else {
+        STEP_BLOCKS
     };
-    if tail.count() < awaited {
-        missing = missing.without(&tail);
+    if above_base.count() < min_blocks {
+        missing = missing.without(&above_base);
     }
+
+    // Take the newest missing range, and take it whole if a full step would leave a short
+    // remainder.
     let (first, last) = missing.iter().next_back()?.into_inner();
-    // A longer step is better than a short rest.
-    let first = match last - first < 2 * STEP_BLOCKS {
-        true => first,
-        false => last + 1 - STEP_BLOCKS,
+    let first = if last - first < 2 * STEP_BLOCKS {
+        first
+    } else {
+        last + 1 - STEP_BLOCKS
     };
     Some(Height(first)..=Height(last))
 }
 
-/// Packs some of the blocks that the nodes hold and the catalog lacks, and adds the packs to it. Returns whether there were any.
+/// Packs some of the blocks that the nodes hold and the catalog lacks, and adds the new packs to
+/// the catalog. Returns whether any pack was written.
 pub(super) async fn step(
     session: &Session,
     line: &TimelineAncestry,
@@ -63,35 +72,36 @@ pub(super) async fn step(
     (base, stored): (Height, Height),
 ) -> anyhow::Result<bool> {
     let nodes = source::nodes(&session.registry, &session.options).await?;
-    let heights = Heights {
-        first: session.spec.origin().first_block(),
-        oldest: nodes
+    let heights = PackingHeights {
+        first_of_chain: session.spec.origin().first_block(),
+        oldest_on_nodes: nodes
             .iter()
             .map(|node| node.oldest_block)
             .min()
             .unwrap_or_default(),
-        // Lost packs do not wait for the next base.
-        base: catalog
+        // Treat lost packs as if they were below the base, so that they are rewritten at once.
+        newest_base: catalog
             .lost_packs(line)
             .last()
             .map_or(base, |lost| lost.max(base)),
-        stored,
+        last_archived: stored,
     };
+
     let mut settled = catalog.packed(line);
     if next_step(&settled, heights).is_some() {
         // A block whose receipts no node has must not hold up the others.
-        settled = settled.union(
-            &HistoryReader::new(&session.registry, None)
-                .ask()
-                .await?
-                .missing_blocks,
-        );
+        let unavailable = HistoryReader::new(&session.registry, None)
+            .ask()
+            .await?
+            .missing_blocks;
+        settled = settled.union(&unavailable);
     }
     let Some(wanted) = next_step(&settled, heights) else {
         return Ok(false);
     };
+
     let writer = || PackWriter::new(&session.archive, session.spec.clone(), line, wanted.clone());
-    let packs = from_any(session, &nodes, writer).await?;
+    let packs = pack_from_any_node(session, &nodes, writer).await?;
     packs.iter().for_each(|pack| catalog.merge_pack(*pack));
     Ok(!packs.is_empty())
 }
@@ -104,7 +114,10 @@ pub(super) async fn rewrite(
 ) -> anyhow::Result<()> {
     let nodes = source::nodes(&session.registry, &session.options).await?;
     let writer = || PackWriter::replacing(&session.archive, session.spec.clone(), line, pack);
-    if from_any(session, &nodes, writer).await?.is_empty() {
+    if pack_from_any_node(session, &nodes, writer)
+        .await?
+        .is_empty()
+    {
         bail!(
             "no healthy node has its blocks. Replace it from a copy of the archive. If there is none, move it out of the archive, \
              and run `axolotl backup verify --accept-lost-history`"
@@ -113,16 +126,20 @@ pub(super) async fn rewrite(
     Ok(())
 }
 
-/// Tries each node that has the writer's first block; no packs if there is none.
-async fn from_any<'a>(
+/// Writes packs from the first node that yields any. Returns no packs if no node has the writer's
+/// first block.
+async fn pack_from_any_node<'a>(
     session: &Session,
     nodes: &[BackupSource],
     writer: impl Fn() -> PackWriter<'a>,
 ) -> anyhow::Result<Vec<Pack>> {
-    let (mut outcome, first) = (Ok(Vec::new()), writer().first());
+    let mut outcome = Ok(Vec::new());
+    let first = writer().first();
     for BackupSource { node, .. } in nodes.iter().filter(|node| node.oldest_block <= first) {
         let mut writer = writer();
         let copied = copy(session, node, &mut writer).await;
+
+        // Another node cannot help if the archive itself fails, unless the error is a fork.
         let copied = match copied.map_err(anyhow::Error::downcast) {
             Err(Ok(WriteError::Archive(error))) if !matches!(error, ArchiveError::Forked(_)) => {
                 return Err(error.into());
@@ -130,6 +147,7 @@ async fn from_any<'a>(
             Err(other) => Err(other.map_or_else(|error| error, anyhow::Error::from)),
             Ok(()) => Ok(()),
         };
+
         let packs = writer.finish()?;
         if !packs.is_empty() {
             return Ok(packs);
@@ -141,6 +159,7 @@ async fn from_any<'a>(
     outcome
 }
 
+/// Feeds a node's blocks and receipts to the writer until the writer is done.
 async fn copy(session: &Session, node: &NodeId, writer: &mut PackWriter<'_>) -> anyhow::Result<()> {
     let mut transfer = session.history(node, writer.first()).await?;
     let mut stream = transfer.reader(session.options.cpu_percent);
@@ -161,7 +180,7 @@ async fn copy(session: &Session, node: &NodeId, writer: &mut PackWriter<'_>) -> 
     bail!("its stream ended before block {}", writer.first())
 }
 
-/// Whether no node sends receipts, so that only a full base can keep them.
+/// Returns whether no node can stream receipts, so that only a full base can preserve them.
 pub(super) async fn is_unsupported(session: &Session) -> bool {
     let probe = async |node: &NodeId| {
         let mut transfer = session.history(node, Catalog::LATEST).await?;
@@ -169,16 +188,17 @@ pub(super) async fn is_unsupported(session: &Session) -> bool {
         BlockFeedFrame::read(&mut stream)?;
         anyhow::Ok(BlockResults::read(&mut stream)?.is_some())
     };
+
     let nodes = source::nodes(&session.registry, &session.options).await;
-    let mut is_refused = false;
+    let mut has_node_without_receipts = false;
     for source in nodes.unwrap_or_default() {
         match probe(&source.node).await {
             Ok(true) => return false,
-            Ok(false) => is_refused = true,
-            Err(error) => is_refused |= source::is_absent(&error),
+            Ok(false) => has_node_without_receipts = true,
+            Err(error) => has_node_without_receipts |= source::is_absent(&error),
         }
     }
-    is_refused
+    has_node_without_receipts
 }
 
 #[cfg(test)]
@@ -190,11 +210,11 @@ mod tests {
         let packed = BlockRanges::of(Height(packed[0]), Height(packed[1]));
         let step = next_step(
             &packed,
-            Heights {
-                first,
-                oldest,
-                base,
-                stored,
+            PackingHeights {
+                first_of_chain: first,
+                oldest_on_nodes: oldest,
+                newest_base: base,
+                last_archived: stored,
             },
         )?;
         Some([step.start().0, step.end().0])

@@ -1,4 +1,5 @@
-//! Repairs what the scrub has found, from the running chain. A repair counts once it has been read back.
+//! Repairs what the scrub has found, from the running chain. A repair counts once it has been read
+//! back.
 
 use anyhow::{Context, anyhow, bail, ensure};
 use axolotl_archive::{ArchiveError, Base, Damage, Finding, Hole, Scrub, SegmentWriter};
@@ -8,7 +9,7 @@ use axolotl_common::{NodeId, error_chain};
 
 use super::{
     packing,
-    scrub::{Pace, Pending},
+    scrub::{Pace, PendingRepair},
     session::Session,
     source,
 };
@@ -23,19 +24,18 @@ struct NeedsBase;
 #[error("its blocks are not packed yet")]
 struct NeedsPacks;
 
-/// Tries every pending repair; returns whether one needs a base after `newest`.
+/// Tries every pending repair. Returns whether any of them needs a base newer than `newest`.
 pub(super) async fn all(session: &Session, line: &TimelineAncestry, newest: &Base) -> bool {
     let pace = Pace::new(session.options.cpu_percent);
     let read = |bytes| pace.read(bytes);
     let scrub = session.scrub(line, &read);
-    let (repair, mut needs_base) = (
-        Repair {
-            session,
-            scrub,
-            newest,
-        },
-        false,
-    );
+    let repair = Repair {
+        session,
+        scrub,
+        newest_base: newest,
+    };
+
+    let mut needs_base = false;
     for mut pending in session.findings.pending() {
         let outcome = Box::pin(repair.attempt(&mut pending)).await;
         let damage = &pending.finding.damage;
@@ -51,30 +51,33 @@ pub(super) async fn all(session: &Session, line: &TimelineAncestry, newest: &Bas
             }
             Err(error) if error.is::<NeedsBase>() => needs_base = true,
             Err(error) if error.is::<NeedsPacks>() => {}
-            Err(error) => fail(session, damage, &error),
+            Err(error) => record_failure(session, damage, &error),
         }
     }
     needs_base
 }
 
-fn fail(session: &Session, damage: &Damage, error: &anyhow::Error) {
+fn record_failure(session: &Session, damage: &Damage, error: &anyhow::Error) {
     let cause = error_chain(error.as_ref());
-    session
-        .findings
-        .update(damage, |known| known.failure = Some(cause.clone()));
+    session.findings.update(damage, |entry| {
+        entry.last_repair_failure = Some(cause.clone());
+    });
 }
 
 struct Repair<'a> {
     session: &'a Session,
     scrub: Scrub<'a>,
-    newest: &'a Base,
+    newest_base: &'a Base,
 }
 
 impl Repair<'_> {
-    /// Returns whether there was anything to repair. Updates the finding if an unreadable part turns out to be damaged.
-    async fn attempt(&self, pending: &mut Pending) -> anyhow::Result<bool> {
-        let (session, damage) = (self.session, &pending.finding.damage.clone());
-        let has_newer_base = self.newest.taken >= pending.since;
+    /// Repairs one finding, and returns whether there was anything to repair. Updates the finding
+    /// if an unreadable part turns out to be damaged.
+    async fn attempt(&self, pending: &mut PendingRepair) -> anyhow::Result<bool> {
+        let session = self.session;
+        let damage = &pending.finding.damage.clone();
+        let has_newer_base = self.newest_base.taken >= pending.found_at_unix_secs;
+
         match damage {
             Damage::Unreadable(part) => match self.scrub.examine(Damage::clone(part)) {
                 Ok(None) => return Ok(false),
@@ -85,17 +88,19 @@ impl Repair<'_> {
                     if matches!(error, ArchiveError::Cold { .. }) {
                         return Err(error.into());
                     }
-                    // The object may be intact, and the last copy of its blocks.
+                    // Leave an unreadable object alone: it may be intact, and may hold the last
+                    // copy of its blocks.
                     return Err(error).context(
                         "fix the storage or the object's permissions, or move the object out of the archive",
                     );
                 }
                 Ok(Some((found, error))) => {
-                    (pending.finding.damage, pending.finding.cause) = (found, error.to_string());
-                    pending.failure = None;
+                    pending.finding.damage = found;
+                    pending.finding.cause = error.to_string();
+                    pending.last_repair_failure = None;
                     session
                         .findings
-                        .update(damage, |known| known.clone_from(pending));
+                        .update(damage, |entry| entry.clone_from(pending));
                     return Box::pin(self.attempt(pending)).await;
                 }
             },
@@ -104,6 +109,9 @@ impl Repair<'_> {
                 if self.scrub.discard(base)? {
                     return Ok(true);
                 }
+
+                // The base may hold the only copy of some blocks. If a node has those blocks, wait
+                // until they are packed.
                 let nodes = source::nodes(&session.registry, &session.options).await?;
                 let oldest = base.holdings.oldest_block;
                 ensure!(
@@ -121,10 +129,10 @@ impl Repair<'_> {
                 };
                 let filled = self.fill(hole).await;
                 if let Err(error) = &filled {
-                    fail(session, damage, error);
+                    record_failure(session, damage, error);
                 }
                 if !matches!(filled, Ok(true)) {
-                    self.bypass(damage, self.newest.height() >= *hole.heights.end())?;
+                    self.bypass(damage, self.newest_base.height() >= *hole.heights.end())?;
                     filled?;
                     // A gap below a base is normal where nodes pruned while nothing was archived.
                     ensure!(
@@ -149,24 +157,28 @@ impl Repair<'_> {
                 },
             )?,
         }
+
+        // Read the repaired part back.
         match self.scrub.check(damage)? {
             Some(error) => Err(error).context("the storage does not keep what is written"),
             None => Ok(true),
         }
     }
 
-    /// Asks for a base that makes the newest block restorable in spite of the damage, unless there is one.
-    fn bypass(&self, damage: &Damage, has_base: bool) -> anyhow::Result<()> {
-        ensure!(has_base && self.is_newest_intact()?, NeedsBase);
+    /// Records that the newest block is restorable despite the damage, if an intact base covers the
+    /// damage. Otherwise fails, with [`NeedsBase`] if a new base would help.
+    fn bypass(&self, damage: &Damage, has_covering_base: bool) -> anyhow::Result<()> {
+        ensure!(has_covering_base && self.is_newest_intact()?, NeedsBase);
         self.session
             .findings
-            .update(damage, |known| known.finding.lost_from = None);
+            .update(damage, |entry| entry.finding.lost_from = None);
         Ok(())
     }
 
-    /// Reads the newest base back, unless its condition is known.
+    /// Returns whether the newest base is intact. Reads it back unless its condition is known.
     fn is_newest_intact(&self) -> anyhow::Result<bool> {
-        let (findings, base) = (&self.session.findings, self.newest);
+        let findings = &self.session.findings;
+        let base = self.newest_base;
         if let Some(is_intact) = findings.is_intact(base) {
             return Ok(is_intact);
         }
@@ -174,7 +186,9 @@ impl Repair<'_> {
             findings.note_intact(base);
             return Ok(true);
         };
-        // Another upload does not help a storage that fails to read.
+
+        // Record only real damage. If the storage merely fails to read, another upload does not
+        // help.
         if matches!(damage, Damage::Base(_)) {
             findings.add(Finding {
                 damage,
@@ -204,13 +218,15 @@ impl Repair<'_> {
     }
 
     async fn copy(&self, hole: &Hole, node: &NodeId) -> anyhow::Result<()> {
-        let (session, last) = (self.session, *hole.heights.end());
+        let session = self.session;
+        let last = *hole.heights.end();
         let mut writer = SegmentWriter::filling(
             session.archive.clone(),
             session.spec.clone(),
             self.scrub.line.clone(),
             hole,
         );
+
         let mut transfer = session.blocks(node, writer.begin_stream()).await?;
         let mut stream = transfer.reader(session.options.cpu_percent);
         while let Some(frame) = BlockFeedFrame::read(&mut stream)? {

@@ -23,7 +23,7 @@ pub(super) fn highest_epoch(listed: &Listed, registry: Option<&Contents>) -> Epo
         anyhow::Ok(stored.epoch_records.into_keys().max())
     };
 
-    // Listing must work where nothing can be written, as in a container.
+    // Only warn on failure: listing must work where nothing can be written, as in a container.
     let signed = registry
         .map_or(Ok(None), highest_signed)
         .unwrap_or_else(|error| {
@@ -35,7 +35,7 @@ pub(super) fn highest_epoch(listed: &Listed, registry: Option<&Contents>) -> Epo
     listed.highest_epoch().max(signed.unwrap_or_default())
 }
 
-/// Returns the refusal of the highest block of a timeline from which the chain cannot restart.
+/// Finds a timeline's highest block from which the chain cannot restart, and returns the refusal.
 ///
 /// Epochs and governance only move forward, so every lower block is refused too.
 pub(super) fn last_refusal(
@@ -46,9 +46,14 @@ pub(super) fn last_refusal(
     let Some(newest) = &branch.newest else {
         return Ok(None);
     };
-    let live = listed.branches.iter().filter(|other| !other.is_disowned);
-    let later = live.filter(|other| other.id.epoch > branch.id.epoch);
-    let latest = later.filter_map(|other| other.newest.as_ref()).next_back();
+
+    let latest = listed
+        .branches
+        .iter()
+        .filter(|other| !other.is_disowned)
+        .filter(|other| other.id.epoch > branch.id.epoch)
+        .filter_map(|other| other.newest.as_ref())
+        .next_back();
     let stages = listed.catalog.stages(&newest.timelines);
 
     let refusal_at = |height: Height| {
@@ -62,19 +67,20 @@ pub(super) fn last_refusal(
         return Ok(None);
     };
 
-    // A binary search, which reads one segment for each step.
-    let mut accepted = newest.height.next();
-    while refusal.height().next() < accepted {
-        let middle = Height(refusal.height().0.midpoint(accepted.0));
+    // Bisect between the highest refused and the lowest accepted block. Each step reads a segment.
+    let mut lowest_accepted = newest.height.next();
+    while refusal.height().next() < lowest_accepted {
+        let middle = Height(refusal.height().0.midpoint(lowest_accepted.0));
         match refusal_at(middle)? {
             Some(higher) => refusal = higher,
-            None => accepted = middle,
+            None => lowest_accepted = middle,
         }
     }
     Ok(Some(refusal))
 }
 
-/// Returns the height, epoch and governance of the chain at a block that is not below its first base.
+/// Returns the height, epoch and governance of the chain at a block that is not below its first
+/// base.
 ///
 /// The archive has whole positions only at bases and at the ends of segments. In between, this
 /// assumes the governance of the base, and so may refuse a few blocks that a restore accepts.
@@ -92,8 +98,10 @@ fn position_at(
         && let Some((end, blocks)) = listed.archive.intact_segment(segment)?
     {
         // A position has the epoch of the next block.
-        let mut certificates = blocks.iter().filter_map(|block| block.proof.certificate());
-        let next = certificates.find(|certificate| certificate.height == height.next());
+        let next = blocks
+            .iter()
+            .filter_map(|block| block.proof.certificate())
+            .find(|certificate| certificate.height == height.next());
         match next {
             Some(certificate) if certificate.epoch != end.epoch => {
                 position.epoch = certificate.epoch;

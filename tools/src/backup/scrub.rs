@@ -18,85 +18,89 @@ use parking_lot::Mutex;
 
 use super::session::Session;
 
-/// Bytes that a scrub reads in a second; with the cost of requests, at most 20 objects.
-const RATE: f64 = (4 << 20) as f64;
-/// A pass is followed by a pause of this many times its paced duration: requests and egress cost money.
+/// How fast a scrub reads. Requests count as bytes too, which limits a scrub to 20 objects a
+/// second.
+const BYTES_PER_SECOND: f64 = (4 << 20) as f64;
+/// A pass is followed by a pause of this many times its paced duration: requests and egress cost
+/// money.
 const PAUSE_FACTOR: u32 = 19;
-/// Shorter waits are added up.
+/// The shortest sleep. Shorter waits are added up until they reach this length.
 const MIN_WAIT: Duration = Duration::from_millis(20);
-/// Most findings that wait for a repair. The next pass finds the others.
+/// The most findings that can wait for a repair. The next pass finds the others again.
 const MAX_FINDINGS: usize = 1_000;
 
-/// Holds a reader to [`RATE`], and to its share of a core.
+/// Limits a reader to [`BYTES_PER_SECOND`], and to its share of a core.
 pub(super) struct Pace {
     cycle: RefCell<DutyCycle>,
-    owed: Cell<Duration>,
-    total: Cell<Duration>,
+    wait_owed: Cell<Duration>,
+    /// How long all reads so far take at the permitted rate.
+    paced_duration: Cell<Duration>,
 }
 
 impl Pace {
     pub(super) fn new(cpu_percent: u8) -> Self {
         Self {
             cycle: DutyCycle::new(cpu_percent).into(),
-            owed: Cell::default(),
-            total: Cell::default(),
+            wait_owed: Cell::default(),
+            paced_duration: Cell::default(),
         }
     }
 
+    /// Accounts for bytes that were read, and blocks the thread if a wait is due.
     pub(super) fn read(&self, bytes: usize) {
-        let cost = Duration::from_secs_f64(bytes as f64 / RATE);
-        self.total.update(|total| total + cost);
-        self.owed.update(|owed| owed + cost);
-        if self.owed.get() >= MIN_WAIT {
+        let cost = Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND);
+        self.paced_duration.update(|total| total + cost);
+        self.wait_owed.update(|owed| owed + cost);
+        if self.wait_owed.get() >= MIN_WAIT {
             self.cycle
                 .borrow_mut()
-                .rest(|pause| thread::park_timeout(pause.max(self.owed.take())));
+                .rest(|pause| thread::park_timeout(pause.max(self.wait_owed.take())));
         }
     }
 }
 
 /// A finding that is not repaired yet.
 #[derive(Clone)]
-pub(super) struct Pending {
+pub(super) struct PendingRepair {
     pub(super) finding: Finding,
-    /// When it was found, seconds since 1970.
-    pub(super) since: u64,
-    /// Why the last repair failed.
-    pub(super) failure: Option<String>,
+    pub(super) found_at_unix_secs: u64,
+    pub(super) last_repair_failure: Option<String>,
 }
 
 /// What the scrub knows about one open archive.
 #[derive(Default)]
-pub(super) struct Findings(Mutex<Known>);
+pub(super) struct Findings(Mutex<ScrubState>);
 
 #[derive(Default)]
-struct Known {
-    pending: Vec<Pending>,
-    verified: Option<VerifiedArchiveBlock>,
-    /// ID of the last base that a repair has read back. A repair that keeps failing must not download it each time.
-    read_back: Option<String>,
+struct ScrubState {
+    pending: Vec<PendingRepair>,
+    last_verified_block: Option<VerifiedArchiveBlock>,
+    /// The last base that a repair has read back. Without this, a repair that keeps failing would
+    /// download the base on every attempt.
+    intact_base_id: Option<String>,
     /// The block at which the next pass continues with the packs.
-    next_pack: Option<Height>,
+    next_pack_height: Option<Height>,
 }
 
 impl Findings {
-    /// Returns whether there was room for it.
+    /// Adds a finding, or updates the finding about the same damage. Returns `false` if there is no
+    /// room.
     pub(super) fn add(&self, finding: Finding) -> bool {
         let pending = &mut self.0.lock().pending;
-        if let Some(known) = pending
+        if let Some(entry) = pending
             .iter_mut()
-            .find(|known| known.finding.damage == finding.damage)
+            .find(|entry| entry.finding.damage == finding.damage)
         {
-            known.finding = finding;
+            entry.finding = finding;
         } else if pending.len() < MAX_FINDINGS {
-            let since = SystemTime::UNIX_EPOCH
+            let found_at_unix_secs = SystemTime::UNIX_EPOCH
                 .elapsed()
                 .unwrap_or_default()
                 .as_secs();
-            pending.push(Pending {
+            pending.push(PendingRepair {
                 finding,
-                since,
-                failure: None,
+                found_at_unix_secs,
+                last_repair_failure: None,
             });
         } else {
             return false;
@@ -104,16 +108,16 @@ impl Findings {
         true
     }
 
-    pub(super) fn pending(&self) -> Vec<Pending> {
+    pub(super) fn pending(&self) -> Vec<PendingRepair> {
         self.0.lock().pending.clone()
     }
 
-    pub(super) fn update(&self, damage: &Damage, change: impl FnMut(&mut Pending)) {
+    pub(super) fn update(&self, damage: &Damage, change: impl FnMut(&mut PendingRepair)) {
         self.0
             .lock()
             .pending
             .iter_mut()
-            .filter(|known| known.finding.damage == *damage)
+            .filter(|entry| entry.finding.damage == *damage)
             .for_each(change);
     }
 
@@ -121,42 +125,59 @@ impl Findings {
         self.0
             .lock()
             .pending
-            .retain(|known| known.finding.damage != *damage);
+            .retain(|entry| entry.finding.damage != *damage);
     }
 
     /// Returns whether a base is known to be intact or to be faulty; `None` if it must be read.
     pub(super) fn is_intact(&self, base: &Base) -> Option<bool> {
-        let (known, part) = (self.0.lock(), Damage::Base(base.clone().into()));
+        let state = self.0.lock();
+        let part = Damage::Base(base.clone().into());
         let faults = [Damage::Unreadable(part.clone().into()), part];
-        let mut pending = known.pending.iter();
-        if pending.any(|one| faults.contains(&one.finding.damage)) {
+        if state
+            .pending
+            .iter()
+            .any(|entry| faults.contains(&entry.finding.damage))
+        {
             return Some(false);
         }
-        (known.read_back.as_ref() == Some(&base.id)).then_some(true)
+        (state.intact_base_id.as_ref() == Some(&base.id)).then_some(true)
     }
 
     pub(super) fn note_intact(&self, base: &Base) {
-        self.0.lock().read_back = Some(base.id.clone());
+        self.0.lock().intact_base_id = Some(base.id.clone());
     }
 
-    /// Corrects a report. Damage is a failure while it costs the newest block, or once its repair has failed.
+    /// Adds the findings to a report. Damage counts as a failure while it prevents a restore of the
+    /// newest block, or once its repair has failed.
     pub(super) fn amend(&self, progress: &mut ArchiverReport, url: &str) {
-        let known = self.0.lock();
-        progress.last_verified_block.clone_from(&known.verified);
-        for one in &known.pending {
-            if let Damage::Pack(pack) = &one.finding.damage {
+        let state = self.0.lock();
+        progress
+            .last_verified_block
+            .clone_from(&state.last_verified_block);
+
+        // A restore cannot bring back the blocks in or below a damaged pack.
+        for entry in &state.pending {
+            if let Damage::Pack(pack) = &entry.finding.damage {
                 progress.oldest_block = progress.oldest_block.max(Some(pack.0.last.next()));
             }
         }
-        let loud = known
+
+        // Of the findings that count as failures, report the one whose loss starts at the lowest
+        // block.
+        let worst = state
             .pending
             .iter()
-            .filter(|one| one.finding.lost_from.is_some() || one.failure.is_some());
-        if let Some(Pending {
-            finding, failure, ..
-        }) = loud.min_by_key(|one| one.finding.lost_from.unwrap_or(Height(u64::MAX)))
+            .filter(|entry| {
+                entry.finding.lost_from.is_some() || entry.last_repair_failure.is_some()
+            })
+            .min_by_key(|entry| entry.finding.lost_from.unwrap_or(Height(u64::MAX)));
+        if let Some(PendingRepair {
+            finding,
+            last_repair_failure,
+            ..
+        }) = worst
         {
-            let repair = failure
+            let repair = last_repair_failure
                 .as_ref()
                 .map_or("it is being repaired".to_owned(), |why| {
                     format!("its repair failed: {why}")
@@ -172,40 +193,47 @@ impl Findings {
 
 /// Reads the archive up to block `end`. Returns the pause that keeps the scrub within its cost.
 pub(super) fn pass(session: &Session, line: &TimelineAncestry, end: Height) -> Duration {
-    let (pace, findings) = (Pace::new(session.options.cpu_percent), &session.findings);
+    let pace = Pace::new(session.options.cpu_percent);
+    let findings = &session.findings;
     let read = |bytes| pace.read(bytes);
     let scrub = session.scrub(line, &read);
-    let time = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
+
+    // The pass verifies the archive only if every finding could be recorded.
+    let started_at = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
     let is_complete = Cell::new(true);
     let outcome = scrub.pass(
         end,
         &mut |finding| is_complete.set(findings.add(finding) && is_complete.get()),
         || {
-            findings.0.lock().verified = is_complete.get().then_some(VerifiedArchiveBlock {
-                height: end,
-                verification_started_at: time,
-            });
+            findings.0.lock().last_verified_block =
+                is_complete.get().then_some(VerifiedArchiveBlock {
+                    height: end,
+                    verification_started_at: started_at,
+                });
         },
     );
-    // After a restart, the time picks the first pack. Frequent restarts would otherwise leave the later ones unread.
+
+    // After a restart, the clock picks an arbitrary pack to start from. Frequent restarts would
+    // otherwise leave the later packs unread.
     let now = SystemTime::UNIX_EPOCH
         .elapsed()
         .unwrap_or_default()
         .as_micros() as u64;
-    let next_pack = findings.0.lock().next_pack;
+    let next_pack = findings.0.lock().next_pack_height;
     let outcome = outcome.and_then(|()| {
         let from = next_pack.unwrap_or(Height(now % end.0.max(1)));
         let next = scrub.packs(from, &mut |finding| _ = findings.add(finding))?;
-        findings.0.lock().next_pack = Some(next.unwrap_or_default());
+        findings.0.lock().next_pack_height = Some(next.unwrap_or_default());
         Ok(())
     });
     if let Err(error) = &outcome {
         output::note(&format!("warning: the scrub was interrupted: {error}"));
     }
-    pace.total.get()
-        * if outcome.is_ok() && is_complete.get() {
-            PAUSE_FACTOR
-        } else {
-            1
-        }
+
+    let pause_factor = if outcome.is_ok() && is_complete.get() {
+        PAUSE_FACTOR
+    } else {
+        1
+    };
+    pace.paced_duration.get() * pause_factor
 }

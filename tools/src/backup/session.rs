@@ -1,4 +1,5 @@
-//! Copies the whole parts of a running chain into its archive: genesis, registry and bases.
+//! Copies the parts of a running chain that are stored as a whole into its archive: the genesis,
+//! the registry's backup and the bases (snapshots).
 
 use std::{sync::Arc, time::Duration};
 
@@ -30,10 +31,10 @@ use super::{
     stored::growing_timelines,
 };
 
-/// A node that sends no frame for this long is left for another.
-const SILENCE: Duration = Duration::from_secs(4);
+/// If a node sends no frame for this long, the archiver switches to another node.
+const STREAM_STALL_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// An open archive and its chain. Its calls block their thread.
+/// An open archive and its chain. Its methods block the calling thread.
 pub(super) struct Session {
     pub(super) archive: Arc<Archive>,
     pub(super) spec: Arc<ChainSpec>,
@@ -41,12 +42,12 @@ pub(super) struct Session {
     pub(super) options: TakeArgs,
     pub(super) findings: Arc<Findings>,
     password: Password,
-    watch: Mutex<FrontierWatch>,
+    frontier_watch: Mutex<FrontierWatch>,
     /// Held during retention, which several threads start, and while a manifest is written again.
-    retention: Mutex<()>,
+    retention_lock: Mutex<()>,
 }
 
-/// Another site has disowned the timeline that this one writes.
+/// Another site has disowned the timeline that this site writes.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "this chain's timeline {} is disowned, so {}",
@@ -63,34 +64,38 @@ pub(super) struct NewBase {
 }
 
 impl Session {
-    /// Opens the chain's archive, which must be the `known` one if there is any, or starts one.
+    /// Opens the chain's archive, or starts a new one. If the registry remembers an archive, this
+    /// one must have the same fingerprint.
     pub(super) async fn open(
         registry: RegistryClient,
         store: Store,
-        known: Option<Hash>,
+        known_fingerprint: Option<Hash>,
         password: Password,
         options: TakeArgs,
     ) -> anyhow::Result<Self> {
         let spec = source::spec(&registry).await?;
-        if known.is_none() && !Archive::exists(&store)? {
-            // A mistyped password must not become that of the archive.
+        if known_fingerprint.is_none() && !Archive::exists(&store)? {
+            // Try the password on the registry's backup first, so that a new archive is not
+            // encrypted with a mistyped password.
             registry_backup(&registry, &password, &options).await?;
         }
+
         let archive = Archive::create(store, &password, spec.chain.genesis_hash)?;
         ensure!(
-            known.is_none_or(|key| key == archive.fingerprint()),
+            known_fingerprint.is_none_or(|key| key == archive.fingerprint()),
             ArchiveError::Replaced
         );
+
         let archive = Arc::new(archive);
         let session = Self {
-            watch: FrontierWatch::new(Arc::clone(&archive)).into(),
+            frontier_watch: FrontierWatch::new(Arc::clone(&archive)).into(),
             archive,
             spec,
             registry,
             options,
             password,
             findings: Arc::default(),
-            retention: Mutex::default(),
+            retention_lock: Mutex::default(),
         };
         if !session.archive.has_genesis()? {
             session.save_genesis().await?;
@@ -106,6 +111,7 @@ impl Session {
         Ok(())
     }
 
+    /// Fails unless the registry runs the archive's chain.
     async fn check_chain(&self) -> anyhow::Result<()> {
         let chain: MembershipResponse = self.registry.read("/membership").await?;
         ensure!(
@@ -118,7 +124,7 @@ impl Session {
     /// Opens a node's stream of blocks.
     pub(super) async fn blocks(&self, node: &NodeId, from: Height) -> anyhow::Result<Transfer> {
         let mut transfer = self.stream(node, &format!("from={from}")).await?;
-        transfer.stall_timeout = SILENCE;
+        transfer.stall_timeout = STREAM_STALL_TIMEOUT;
         Ok(transfer)
     }
 
@@ -141,10 +147,11 @@ impl Session {
     }
 
     pub(super) fn watch(&self) -> MutexGuard<'_, FrontierWatch> {
-        self.watch.lock()
+        self.frontier_watch.lock()
     }
 
-    /// Reports how far the archive reaches, and returns whether that shows the site to be an old copy.
+    /// Reports how far the archive reaches, and returns whether that shows the site to be an old
+    /// copy.
     pub(super) async fn report_end(&self, archive: BackupArchiveIdentity) -> anyhow::Result<bool> {
         let status: StatusResponse = self.registry.status().await?;
         ensure!(
@@ -154,9 +161,9 @@ impl Session {
 
         let mut growing_timeline = None;
         loop {
-            let found = Some(self.watch().look(status.epoch)?);
+            let archive_end = Some(self.watch().look(status.epoch)?);
             let progress = ArchiverReport {
-                archive_end: found,
+                archive_end,
                 archive_identity: Some(archive),
                 timeline_too_active_to_disown: growing_timeline,
                 ..Default::default()
@@ -164,7 +171,8 @@ impl Session {
             let response = self.registry.post("/backup/progress", &progress).await?;
             let receipt: ArchiverReportResponse = self.registry.whole(response).await?.json()?;
 
-            // A registry of 0.6 repeats a request that was refused.
+            // Ignore the request to disown once it has been refused, because a registry of release
+            // 0.6 keeps repeating it.
             let requested = receipt
                 .timeline_to_disown
                 .filter(|_| growing_timeline.is_none());
@@ -215,7 +223,8 @@ impl Session {
         Ok(has_key)
     }
 
-    /// Stores a base. It leaves the older blocks to the packs, unless the nodes are too old for those.
+    /// Stores a base. It leaves the older blocks to the packs, unless the nodes' release is too old
+    /// for packs.
     pub(super) async fn take_base(&self) -> anyhow::Result<NewBase> {
         match Box::pin(self.upload_base()).await {
             Err(error) if matches!(error.downcast_ref(), Some(ArchiveError::PartsTooSmall)) => {
@@ -233,7 +242,7 @@ impl Session {
             state_only: !packing::is_unsupported(self).await,
             ..self.options.clone()
         };
-        let keep = async |snapshot| {
+        let store_base = async |snapshot| {
             let mut snapshot = Transfer::new(snapshot, CHAIN, options);
             let stored = self
                 .archive
@@ -241,7 +250,8 @@ impl Session {
             Ok((stored.context(CHAIN)?, snapshot.bytes))
         };
         let (source, ((base, contents), bytes)) =
-            source::snapshot(&self.registry, options, self.spec.origin(), keep).await?;
+            source::snapshot(&self.registry, options, self.spec.origin(), store_base).await?;
+
         let summary = BackupSummary {
             height: contents.height,
             state_root: Hash(contents.state_root.0),
@@ -277,22 +287,21 @@ impl Session {
         line: &TimelineAncestry,
         catalog: &mut Catalog,
     ) -> Result<(), ArchiveError> {
-        // Retention can take hours, which only a write must wait for.
+        // Retention can hold the lock for hours, so take the lock only if there is something to
+        // write.
         if catalog.updated_manifest(line).is_none() {
             return Ok(());
         }
 
-        let _alone = self.retention.lock();
+        let _guard = self.retention_lock.lock();
         record_packs(&self.archive, line, catalog)
     }
 
     /// Applies `--keep`. A failure is a warning, since nothing is lost by it.
     pub(super) fn retain(&self, line: &TimelineAncestry) {
-        let _alone = self.retention.lock();
-        if let Some(Err(error)) = self
-            .options
-            .keep
-            .map(|keep| retain(&self.archive, line, keep))
+        let _guard = self.retention_lock.lock();
+        if let Some(keep) = self.options.keep
+            && let Err(error) = retain(&self.archive, line, keep)
         {
             output::note(&format!("warning: older backups are kept: {error}"));
         }

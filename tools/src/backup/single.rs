@@ -42,16 +42,17 @@ pub(crate) const REGISTRY: &str = "registry.backup";
 pub(super) const MANIFEST: &str = "manifest.json";
 /// Every file of a backup.
 pub(super) const FILES: [&str; 4] = [CHAIN, GENESIS, REGISTRY, MANIFEST];
-/// Leaves the thread that parses the genesis a tenth of the share of another one. Large ones take minutes, and the parser
-/// cannot pause.
+/// Gives the thread that parses the genesis a tenth of the CPU share of a normal thread. A large
+/// genesis takes minutes, and the parser cannot pause.
 const GENESIS_NICENESS: i32 = 10;
 
-/// What a backup holds, for people and for retention. A restore relies on the proofs in the other files instead.
+/// What a backup holds, for people and for retention. A restore relies on the proofs in the other
+/// files instead.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Manifest {
-    /// Name of its directory. Retention leaves a backup alone that was renamed.
+    /// The name of the backup's directory. Retention never removes a backup that was renamed.
     pub(crate) name: String,
-    /// When it was started: RFC 3339 with milliseconds, which sorts as text.
+    /// When the backup was started: RFC 3339 with milliseconds, which sorts as text.
     #[serde(deserialize_with = "axolotl_common::text::read")]
     pub(super) time: String,
     pub(super) chain_id: u64,
@@ -59,12 +60,14 @@ pub(crate) struct Manifest {
     #[serde(flatten)]
     pub(super) summary: BackupSummary,
     pub(super) oldest_block: Height,
-    /// The restarts and forced recoveries that its chain has gone through. Absent up to 0.6.
+    /// The restarts and forced recoveries that its chain has gone through. Absent up to release
+    /// 0.6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) timelines: Option<TimelineAncestry>,
     pub(super) accounts: u64,
     pub(super) slots: u64,
-    /// False where AUTHORITY_COMMAND signs; absent if neither the registry nor the password showed it.
+    /// False where AUTHORITY_COMMAND signs; absent if neither the registry nor the password showed
+    /// it.
     pub(super) has_authority_key: Option<bool>,
 }
 
@@ -96,7 +99,8 @@ impl Manifest {
         BlockRanges::of(self.oldest_block, self.summary.height)
     }
 
-    /// Returns its blocks that belong to the chain on `line`; `None` if it does not say which.
+    /// Returns its blocks that belong to the chain on `line`; `None` if the manifest does not
+    /// record its timelines.
     pub(crate) fn blocks_on(&self, line: &TimelineAncestry) -> Option<BlockRanges> {
         Some(shared_blocks(
             line,
@@ -105,7 +109,7 @@ impl Manifest {
         ))
     }
 
-    /// Whether it is the manifest of this snapshot.
+    /// Returns whether this is the manifest of this snapshot.
     pub(super) fn describes(&self, spec: &ChainSpec, contents: &SnapshotContents) -> bool {
         self.genesis_hash == spec.chain.genesis_hash
             && self.summary.height == contents.height
@@ -146,19 +150,19 @@ impl Single {
         read_json(&self.file(MANIFEST))
     }
 
-    /// Whether its files still have the size that they were written with.
+    /// Returns whether the backup's files still have the size that they were written with.
     pub(super) fn has_all_bytes(&self, manifest: &Manifest) -> bool {
         let size = |name| Some(self.file(name).metadata().ok()?.len());
         let total: Option<u64> = [CHAIN, GENESIS, REGISTRY].into_iter().map(size).sum();
         total == Some(manifest.summary.size_bytes)
     }
 
-    /// Reads and checks the genesis. A large one needs files in `scratch`.
+    /// Reads and checks the genesis. A large genesis needs temporary files in `scratch`.
     pub(super) async fn read_genesis(&self, scratch: PathBuf) -> anyhow::Result<Arc<ChainSpec>> {
         let path = self.file(GENESIS);
         let _spinner = output::spinner("reading the genesis").with_finish(CLEAR);
         detached(move || {
-            // Where that is refused, the thread only delays others.
+            // Ignore a failure to lower the priority: the thread then merely delays other work.
             let _ = rustix::process::nice(GENESIS_NICENESS);
             let head = read_genesis(&path, &scratch)?;
             Ok(ChainSpec::with_state_root(head.document, head.state_root)?)
@@ -166,7 +170,8 @@ impl Single {
         .await
     }
 
-    /// Decrypts the authority key, unless that lies behind a program, and its appointment.
+    /// Decrypts the authority key and its appointment. There is no key if an external program
+    /// signs.
     fn authority(
         &self,
         password: &Password,
@@ -183,8 +188,11 @@ impl Single {
         Ok((key, contents.appointment))
     }
 
-    /// Checks that the registry's part is intact; with the password also that its key is the chain's authority.
-    /// Returns whether it has a key, which only the password shows, and the appointment for [`Self::verify_chain`].
+    /// Checks that the registry's backup is intact. With the password, also checks that its key is
+    /// the chain's authority.
+    ///
+    /// Returns whether the backup has a key (`None` without the password), and the appointment for
+    /// [`Self::verify_chain`].
     pub(super) fn verify_registry(
         &self,
         spec: &ChainSpec,
@@ -198,6 +206,8 @@ impl Single {
                 .map(|_| (None, None))
                 .with_context(name);
         };
+
+        // A key without an appointment of its own must be the authority in the genesis.
         let (key, appointment) = self.authority(password)?;
         let appointment = appointment.filter(|appointment| {
             key.as_ref()
@@ -209,23 +219,26 @@ impl Single {
         Ok((Some(key.is_some()), appointment))
     }
 
-    /// Verifies the snapshot against the validators' signatures, on this share of a core, and an appointment against its owners.
-    /// Returns its contents and the timelines of its chain.
+    /// Verifies the snapshot against the validators' signatures, and any appointment against the
+    /// chain's owners. Uses `cpu_percent` of one core. Returns the snapshot's contents and the
+    /// timelines of its chain.
     pub(super) async fn verify_chain(
         &self,
         spec: &Arc<ChainSpec>,
         cpu_percent: u8,
         appointment: Option<Appointment>,
     ) -> anyhow::Result<(SnapshotContents, TimelineAncestry)> {
-        let (path, spec) = (self.file(CHAIN), Arc::clone(spec));
+        let path = self.file(CHAIN);
+        let spec = Arc::clone(spec);
         let file = File::open(&path).at("open", &path)?;
         let length = file.metadata().at("look at", &path)?.len();
         let bar = output::long_bar(length).with_message("verifying");
         let file = bar.with_finish(CLEAR).wrap_read(file);
+
         detached(move || {
             let cycle = DutyCycle::new(cpu_percent);
             let (contents, records) =
-                verify_epochs(&spec, &mut Throttled { file, cycle }).context(CHAIN)?;
+                verify_epochs(&spec, &mut ThrottledReader { file, cycle }).context(CHAIN)?;
             let mut timelines = TimelineAncestry::default();
             for signed in &records {
                 timelines.note_record(&spec.chain, &signed.record);
@@ -247,15 +260,15 @@ impl Single {
     }
 }
 
-/// A progress display disappears when it is dropped.
+/// Makes a progress display disappear when it is dropped.
 pub(crate) const CLEAR: indicatif::ProgressFinish = indicatif::ProgressFinish::AndClear;
 
 /// Runs long work on a thread for which an interrupted command does not wait.
 pub(super) async fn detached<T: Send + 'static>(
     work: impl FnOnce() -> anyhow::Result<T> + Send + 'static,
 ) -> anyhow::Result<T> {
-    let (done, outcome) = oneshot::channel();
-    // The command's own runtime shuts down under such a thread, whose next timer would panic.
+    // The thread gets a separate runtime. The command's own runtime may shut down while the thread
+    // runs, and the thread's next timer would then panic.
     static RUNTIME: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
         Builder::new_multi_thread()
             .worker_threads(1)
@@ -263,6 +276,8 @@ pub(super) async fn detached<T: Send + 'static>(
             .build()
     });
     let runtime = RUNTIME.as_ref()?;
+
+    let (done, outcome) = oneshot::channel();
     thread::Builder::new().spawn(move || {
         let _entered = runtime.enter();
         drop(done.send(work()));
@@ -271,12 +286,12 @@ pub(super) async fn detached<T: Send + 'static>(
 }
 
 /// Pauses a reader between its reads.
-struct Throttled<R> {
+struct ThrottledReader<R> {
     file: R,
     cycle: DutyCycle,
 }
 
-impl<R: Read> Read for Throttled<R> {
+impl<R: Read> Read for ThrottledReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.cycle.rest(thread::park_timeout);
         self.file.read(buffer)

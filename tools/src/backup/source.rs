@@ -36,25 +36,26 @@ use tokio::{
 use super::{TakeArgs, single::CLEAR};
 pub(super) use crate::history::{is_absent, spec};
 
-/// A transfer without a byte for this long has failed. A node may wait 30 s for its checkpoint, and then pause.
+/// A transfer fails if no byte arrives for this long. The timeout covers a node that waits 30 s for
+/// its checkpoint, and then pauses to limit its CPU use.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 const _: () = assert!(30 + MAX_PAUSE.as_secs() < STALL_TIMEOUT.as_secs());
-/// A transfer that was slower than its limit may catch up by this much.
-const BURST: Duration = Duration::from_millis(50);
-/// Most nodes that one backup tries: each attempt may take hours.
+/// How much time a transfer may make up in a burst after it has been slower than its rate limit.
+const MAX_BURST: Duration = Duration::from_millis(50);
+/// The maximum number of nodes that one backup tries. Each attempt may take hours.
 const MAX_SOURCES: usize = 4;
-/// The refusal of a password that differs from the registry's.
+/// The error message for a password that differs from the registry's.
 pub(super) const OTHER_PASSWORD: &str = "the password is not the one in the registry's BACKUP_PASSWORD_FILE, and would not restore this backup";
 
-/// The body of a response, read no faster than allowed.
+/// A rate-limited download of a response's body.
 pub(super) struct Transfer {
     response: Response,
     name: &'static str,
-    max_rate: u64,
-    due: Instant,
+    max_bytes_per_second: u64,
+    next_read_at: Instant,
     spinner: ProgressBar,
     pub(super) stall_timeout: Duration,
-    /// Bytes so far.
+    /// The number of bytes received so far.
     pub(super) bytes: u64,
 }
 
@@ -64,59 +65,68 @@ impl Transfer {
         Self {
             response,
             name,
-            max_rate: options.max_rate,
-            due: Instant::now(),
+            max_bytes_per_second: options.max_rate,
+            next_read_at: Instant::now(),
             spinner,
             stall_timeout: STALL_TIMEOUT,
             bytes: 0,
         }
     }
 
+    /// Returns the next chunk as soon as the rate limit allows, or `None` at the end of the body.
     pub(super) async fn chunk(&mut self) -> anyhow::Result<Option<Bytes>> {
-        let (name, size) = (self.name, DecimalBytes(self.bytes));
+        let name = self.name;
+        let size = DecimalBytes(self.bytes);
         self.spinner.set_message(format!("{name}: {size}"));
-        sleep_until(self.due).await;
+
+        sleep_until(self.next_read_at).await;
         let chunk = timeout(self.stall_timeout, self.response.chunk())
             .await
             .ok();
         let chunk = chunk.with_context(|| format!("{name} stalled after {size}"))?;
         let chunk = chunk.map_err(|e| anyhow!("{name} broke off after {size}: {}", cause(&e)))?;
+
         let length = chunk.as_ref().map_or(0, Bytes::len);
         self.bytes += length as u64;
-        self.due = self.due.max(Instant::now() - BURST)
-            + Duration::from_secs_f64(length as f64 / self.max_rate as f64);
+
+        // Delay the next read by the time that this chunk takes at the maximum rate.
+        self.next_read_at = self.next_read_at.max(Instant::now() - MAX_BURST)
+            + Duration::from_secs_f64(length as f64 / self.max_bytes_per_second as f64);
         Ok(chunk)
     }
 
-    /// Returns a blocking reader, which keeps its caller to this share of a core.
+    /// Returns a blocking reader, which pauses so that its caller uses at most `cpu_percent` of a
+    /// core.
     pub(super) fn reader(&mut self, cpu_percent: u8) -> impl Read {
-        Blocking {
+        BlockingReader {
             transfer: self,
-            chunk: Bytes::new(),
-            cycle: DutyCycle::new(cpu_percent),
+            unread: Bytes::new(),
+            duty_cycle: DutyCycle::new(cpu_percent),
         }
     }
 }
 
-struct Blocking<'a> {
+struct BlockingReader<'a> {
     transfer: &'a mut Transfer,
-    chunk: Bytes,
-    cycle: DutyCycle,
+    /// The rest of the last chunk.
+    unread: Bytes,
+    duty_cycle: DutyCycle,
 }
 
-impl Read for Blocking<'_> {
+impl Read for BlockingReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.chunk.is_empty() {
-            let next = self.cycle.rest(|pause| {
+        while self.unread.is_empty() {
+            let next = self.duty_cycle.rest(|pause| {
                 thread::park_timeout(pause);
                 block_in_place(|| Handle::current().block_on(self.transfer.chunk()))
             });
             match next.map_err(io::Error::other)? {
-                Some(chunk) => self.chunk = chunk,
+                Some(chunk) => self.unread = chunk,
                 None => break,
             }
         }
-        (&mut self.chunk).reader().read(buffer)
+
+        (&mut self.unread).reader().read(buffer)
     }
 }
 
@@ -130,70 +140,80 @@ pub(super) async fn nodes(
     options: &TakeArgs,
 ) -> anyhow::Result<Vec<BackupSource>> {
     let sources: Vec<BackupSource> = registry.read("/backup/sources").await?;
+
     if let Some(node) = &options.source {
         let unlisted = BackupSource {
             node: node.clone(),
             is_validator: false,
-            // Unknown, so it is asked for any block.
+            // The oldest block of an unlisted node is unknown, so assume that it has every block.
             oldest_block: Height(0),
         };
-        return Ok(vec![
-            sources
-                .into_iter()
-                .find(|source| source.node == *node)
-                .unwrap_or(unlisted),
-        ]);
+        let listed = sources.into_iter().find(|source| source.node == *node);
+        return Ok(vec![listed.unwrap_or(unlisted)]);
     }
+
     ensure!(!sources.is_empty(), NoSource);
     Ok(sources)
 }
 
-/// Returns the nodes to try, in the registry's order unless some have more blocks. While any node holds the whole chain, no
-/// other one counts: retention would replace complete backups by partial ones.
+/// Returns the nodes to try, in the registry's order unless some have more blocks.
+///
+/// If any node holds the whole chain, nodes with a partial history are left out. Otherwise
+/// retention would replace complete backups by partial ones.
 pub(super) fn candidates(
     mut sources: Vec<BackupSource>,
     state_only: bool,
     origin: Origin,
 ) -> Vec<NodeId> {
     if !state_only {
-        let is_whole = |source: &BackupSource| origin.is_history_complete(source.oldest_block);
-        if sources.iter().any(is_whole) {
-            sources.retain(is_whole);
+        let has_all_blocks =
+            |source: &BackupSource| origin.is_history_complete(source.oldest_block);
+        if sources.iter().any(has_all_blocks) {
+            sources.retain(has_all_blocks);
         }
         sources.sort_by_key(|source| source.oldest_block);
     }
-    let best = sources.into_iter().take(MAX_SOURCES);
-    best.map(|source| source.node).collect()
+
+    sources
+        .into_iter()
+        .take(MAX_SOURCES)
+        .map(|source| source.node)
+        .collect()
 }
 
-/// Has `keep` store and verify the snapshot of one node after another, until that succeeds or the target fails.
+/// Requests a snapshot from one node after another, until `store_and_verify` succeeds. An error of
+/// the backup's own storage ends the search, since another node would not help.
 pub(super) async fn snapshot<T>(
     registry: &RegistryClient,
     options: &TakeArgs,
     origin: Origin,
-    keep: impl AsyncFn(Response) -> anyhow::Result<T>,
+    store_and_verify: impl AsyncFn(Response) -> anyhow::Result<T>,
 ) -> anyhow::Result<(NodeId, T)> {
-    let (state_only, cpu_percent) = (options.state_only, options.cpu_percent);
+    let state_only = options.state_only;
+    let cpu_percent = options.cpu_percent;
     let mut nodes = candidates(nodes(registry, options).await?, state_only, origin)
         .into_iter()
         .peekable();
+
     let mut failures = String::new();
     while let Some(node) = nodes.next() {
         let path =
             format!("/nodes/{node}/snapshot?state_only={state_only}&cpu_percent={cpu_percent}");
-        let attempt = async { keep(registry.get(&path).await?).await };
+        let attempt = async { store_and_verify(registry.get(&path).await?).await };
         let error = match attempt.await {
-            Ok(kept) => return Ok((node, kept)),
+            Ok(stored) => return Ok((node, stored)),
             Err(error) if error.is::<SpaceError>() || error.is::<ArchiveError>() => {
                 return Err(error);
             }
             Err(error) => error_chain(error.as_ref()),
         };
+
         if let Some(next) = nodes.peek() {
             output::note(&format!("warning: {node}: {error}; trying {next}"));
         }
         write!(failures, "\n  {node}: {error}")?;
     }
+
     bail!("no node provided the chain:{failures}")
 }
 
@@ -218,20 +238,18 @@ pub(super) async fn report(
         }
         Err(error) => {
             let path = format!("/backup/failure?state_only={}", options.state_only);
-            // The registry may be what failed. It then warns once the backup is overdue.
-            let _ = registry
-                .post(
-                    &path,
-                    &BackupFailure {
-                        cause: error_chain(error.as_ref()),
-                    },
-                )
-                .await;
+            let failure = BackupFailure {
+                cause: error_chain(error.as_ref()),
+            };
+            // Ignore an error, because the registry itself may be what failed. Without this report,
+            // the registry warns once the backup is overdue.
+            let _ = registry.post(&path, &failure).await;
         }
     }
 }
 
-/// Asks for the registry's own backup. The password is sent only to a registry without one, and only by its socket.
+/// Requests the registry's backup of itself. The password is sent only if the registry has none of
+/// its own, and only over its control socket.
 pub(super) async fn own_backup(
     registry: &RegistryClient,
     password: Option<&Password>,
@@ -241,6 +259,7 @@ pub(super) async fn own_backup(
         Ok(response) => return Ok(response),
         Err(error) => error.downcast::<RegistryRefusal>()?,
     };
+
     match (refusal.reason.as_deref(), password) {
         (Some("no_such_path"), _) => {
             bail!("the registry's release has no online backups; upgrade it")
@@ -255,7 +274,7 @@ pub(super) async fn own_backup(
                 .post(PATH, &RegistryBackupRequest { password })
                 .await
         }
-        // The registry's own error would advise --password-file.
+        // Replace the registry's error, which would advise the --password-file already given.
         (Some("no_backup_password"), Some(_)) => bail!(
             "the registry needs BACKUP_PASSWORD_FILE to encrypt its authority key; restart it with that setting. It accepts \
              --password-file only on its control socket, which is unavailable with --registry or --docker"

@@ -1,4 +1,5 @@
-//! Opens what `axolotl backup` has stored: an archive, one backup, or a directory of those.
+//! Opens what `axolotl backup` has stored: an archive, a single backup, or a directory of single
+//! backups.
 
 use std::{
     collections::BTreeMap,
@@ -34,7 +35,7 @@ use super::{
 };
 use crate::snapshot::genesis_of;
 
-/// Longest wait for the next block of another site that is idle.
+/// The longest time to wait for an idle chain at another site to produce its next block.
 pub(super) const MAX_BLOCK_WAIT: Duration = Duration::from_secs(60);
 
 /// The secrets of a backup.
@@ -49,12 +50,13 @@ pub(crate) struct AccessArgs {
 }
 
 impl AccessArgs {
-    /// Reads the password, or asks for it.
+    /// Reads the password from its file, or prompts for it on the terminal.
     pub(crate) fn password(&self) -> anyhow::Result<Password> {
         ensure!(
             self.password_file.is_some() || std::io::stdin().is_terminal(),
             Usage(NEEDS_PASSWORD.to_owned())
         );
+
         PasswordArgs {
             password_file: self.password_file.clone(),
             password_fd: None,
@@ -62,6 +64,7 @@ impl AccessArgs {
         .existing("the backup")
     }
 
+    /// Reads the credentials for `url`. The credentials file is used only for a bucket.
     pub(super) fn credentials(
         &self,
         url: &BackupUrl,
@@ -89,13 +92,15 @@ pub fn credentials_fault(values: &Values, sources: &Sources) -> Option<String> {
     let BackupUrl::Bucket(bucket) = values.get("BACKUP_URL")?.text.parse().ok()? else {
         return None;
     };
-    // The registry reports a pipe or a missing file itself.
+
+    // Check only a regular file. The registry itself reports a pipe or a missing file.
     let file = Some(Path::new(&values.get(FILE)?.text)).filter(|file| file.is_file())?;
     let checked = read_credentials(Some(file), sources).and_then(|found| found.check(&bucket));
     Some(format!("{FILE}={}: {}", file.display(), checked.err()?))
 }
 
-/// Returns a warning if a bucket has neither a credentials file nor variables. It is no fault: a service may get those elsewhere.
+/// Returns a warning if neither a file nor environment variables provide a bucket's credentials.
+/// This is not fatal, because a service may get its credentials elsewhere.
 pub(crate) fn missing_key(values: &Values, sources: &Sources) -> Option<Finding> {
     const URL: &str = "BACKUP_URL";
     let url = values
@@ -104,6 +109,7 @@ pub(crate) fn missing_key(values: &Values, sources: &Sources) -> Option<Finding>
     let BackupUrl::Bucket(bucket) = url.text.parse().ok()? else {
         return None;
     };
+
     let checked = read_credentials(None, sources).and_then(|found| found.check(&bucket));
     Some(Finding {
         name: URL.to_owned(),
@@ -122,7 +128,7 @@ pub(super) fn note_retry(error: &ArchiveError) {
 pub(super) const NEEDS_PASSWORD: &str =
     "the backup is encrypted; name the file with its password as --password-file";
 
-/// Reads a place from the command line.
+/// Parses a backup's location from a command-line argument.
 pub(crate) fn url_of(argument: &Path) -> Result<BackupUrl, Usage> {
     BackupUrl::of_argument(argument).map_err(|why| Usage(format!("the backup's location: {why}")))
 }
@@ -135,22 +141,28 @@ pub(crate) fn plain_directory(url: &BackupUrl) -> Option<&Path> {
     }
 }
 
-/// Returns the backup that a directory is, or else the newest in it.
+/// Returns `directory` itself if it is a single backup, and otherwise the newest backup inside it.
 pub(crate) fn single_in(directory: &Path) -> anyhow::Result<Single> {
     if directory.join(MANIFEST).exists() {
         return Ok(Single::at(directory));
     }
-    let (mut all, path) = (target::all_in(directory), directory.display());
+
+    let mut backups = target::all_in(directory);
+    let path = directory.display();
+    // `all_in` ignores errors, so an unreadable directory would otherwise be reported as empty.
     if !matches!(directory.try_exists(), Ok(false)) {
         fs::read_dir(directory).at("list", directory)?;
     }
 
+    let is_one_chain = backups
+        .iter()
+        .all(|backup| backup.genesis_hash == backups[0].genesis_hash);
     ensure!(
-        all.iter()
-            .all(|one| one.genesis_hash == all[0].genesis_hash),
+        is_one_chain,
         "{path} has backups of several chains; name one backup"
     );
-    let newest = all
+
+    let newest = backups
         .pop()
         .ok_or(ArchiveError::NoArchive)
         .with_context(|| path.to_string())?;
@@ -167,6 +179,7 @@ pub(crate) struct Listed {
 }
 
 impl Listed {
+    /// Opens an archive and lists its contents. Prints a warning for each request that is retried.
     pub(crate) fn open(
         url: &BackupUrl,
         access: &AccessArgs,
@@ -180,7 +193,8 @@ impl Listed {
         open().with_context(|| url.to_string())
     }
 
-    /// As [`Self::open`], for an archive that is not needed. An outage fails it within seconds.
+    /// Opens an archive like [`Self::open`], but fails within seconds if the storage is down. Use
+    /// this where the archive is optional.
     pub(crate) fn open_if_reachable(
         url: &BackupUrl,
         access: &AccessArgs,
@@ -188,10 +202,8 @@ impl Listed {
         sources: &Sources,
     ) -> anyhow::Result<Self> {
         let open = || {
-            Self::list(
-                Store::append(url, &access.credentials(url, sources)?)?,
-                password,
-            )
+            let store = Store::append(url, &access.credentials(url, sources)?)?;
+            Self::list(store, password)
         };
         open().with_context(|| url.to_string())
     }
@@ -208,19 +220,23 @@ impl Listed {
         })
     }
 
-    /// Returns the highest epoch that its timelines show.
+    /// Returns the highest epoch in any of the archive's timelines.
     pub(crate) fn highest_epoch(&self) -> Epoch {
-        let numbers = self.branches.iter().map(|branch| branch.id.epoch);
-        let ends = self.branches.iter().filter_map(|one| one.newest.as_ref());
-        let epochs = numbers.chain(ends.map(|end| end.epoch));
-        epochs.max().unwrap_or_default()
+        let first_epochs = self.branches.iter().map(|branch| branch.id.epoch);
+        let last_epochs = self
+            .branches
+            .iter()
+            .filter_map(|branch| branch.newest.as_ref())
+            .map(|newest| newest.epoch);
+        first_epochs.chain(last_epochs).max().unwrap_or_default()
     }
 
-    /// Writes the genesis to a file, and returns its chain.
+    /// Writes the archive's genesis to a file, and returns the chain's specification.
     pub(crate) fn genesis(&self, path: &Path) -> anyhow::Result<Arc<ChainSpec>> {
         self.archive
             .copy_genesis(&mut File::create(path).at("create", path)?)?
             .at("write", path)?;
+
         let (_, spec) = genesis_of(path)?;
         ensure!(
             spec.chain.genesis_hash == self.archive.genesis(),
@@ -246,7 +262,8 @@ impl Listed {
         })
     }
 
-    /// Returns the heights of a timeline that can be restored, those that it shares with its parent included.
+    /// Returns the heights at which a timeline can be restored, including the heights that it
+    /// shares with its parent.
     pub(crate) fn ranges(&self, branch: &Branch) -> Vec<RangeInclusive<Height>> {
         branch
             .newest
@@ -256,8 +273,9 @@ impl Listed {
     }
 }
 
-/// Returns the timelines that have passed their `ends`, which were listed at `listed_at`: some site
-/// still writes them. Waits long enough for a running archiver to store a block.
+/// Returns the timelines that some site still writes, because they have grown beyond the `ends`
+/// that were listed at `listed_at`. First waits long enough for a running archiver to store a
+/// block.
 pub(crate) async fn growing_timelines(
     archive: &Archive,
     spec: &ChainSpec,
@@ -273,12 +291,12 @@ pub(crate) async fn growing_timelines(
     }
     sleep_until(deadline).await;
 
-    let mut current = archive.outline()?.ends();
-    current.retain(|timeline, end| ends.get(timeline) < Some(&*end));
-    Ok(current.into_keys().collect())
+    let mut current_ends = archive.outline()?.ends();
+    current_ends.retain(|timeline, end| ends.get(timeline) < Some(&*end));
+    Ok(current_ends.into_keys().collect())
 }
 
-/// Explains that the packs with some blocks are gone.
+/// Explains that the packs (archive objects with old blocks) that held `blocks` are lost.
 pub(super) fn lost_packs_advice(blocks: &BlockRanges) -> String {
     format!(
         "the packs with {blocks} are lost. The archiver writes them again if a node has those blocks; otherwise bring them back \
@@ -286,7 +304,7 @@ pub(super) fn lost_packs_advice(blocks: &BlockRanges) -> String {
     )
 }
 
-/// Explains why only `good` can be restored, and not `wanted`.
+/// Explains why block `wanted` cannot be restored. `good` is the last restorable height, if any.
 pub(crate) fn shortfall(good: Option<Height>, wanted: Height) -> String {
     match good {
         Some(good) => format!(

@@ -17,7 +17,7 @@ use super::{
     target::{Retention, Target},
 };
 
-/// Header in which the registry says whether its backup holds the authority key.
+/// The HTTP header in which the registry says whether its backup holds the authority key.
 pub(super) const HAS_KEY_HEADER: &str = "axolotl-has-authority-key";
 
 /// Takes a backup, and notifies the registry of the outcome.
@@ -37,10 +37,13 @@ pub(super) async fn take(
         attempt.run(password).await
     };
     let mut outcome = Box::pin(attempt()).await;
-    let is_full =
-        |error: &anyhow::Error| matches!(error.downcast_ref(), Some(SpaceError::NoSpace { .. }));
-    // Retention is otherwise due only after the backup that does not fit.
-    if let Some(retention) = retention(options).filter(|_| outcome.as_ref().is_err_and(is_full)) {
+
+    // Retention normally runs only after a successful backup, so a full disk would stay full. Apply
+    // it first in that case, and try again.
+    let is_disk_full = outcome
+        .as_ref()
+        .is_err_and(|error| matches!(error.downcast_ref(), Some(SpaceError::NoSpace { .. })));
+    if is_disk_full && let Some(retention) = retention(options) {
         let spec = source::spec(registry).await?;
         let removed = Target::lock(directory)?.make_room(&spec, options.state_only, retention);
         for path in &removed {
@@ -50,6 +53,7 @@ pub(super) async fn take(
             outcome = Box::pin(attempt()).await;
         }
     }
+
     source::report(
         registry,
         options,
@@ -75,16 +79,20 @@ struct Attempt<'a> {
 
 impl Attempt<'_> {
     async fn run(&self, password: Option<&Password>) -> anyhow::Result<Outcome> {
-        let (time, started) = (SystemTime::now(), Instant::now());
-        let (registry, partial) = (self.registry, self.target.partial());
-        // The small parts first, so that a wrong password is found at once.
-        let own = own_backup(registry, password).await?;
-        let header = own.headers().get(HAS_KEY_HEADER);
-        let announced = header.map(|value| value.as_bytes() == b"true");
-        let mut bytes = self.download(own, REGISTRY).await?;
-        bytes += self
+        let time = SystemTime::now();
+        let started = Instant::now();
+        let registry = self.registry;
+        let partial = self.target.partial();
+
+        // Download and verify the small parts first, so that a wrong password is found at once.
+        let registry_backup = own_backup(registry, password).await?;
+        let header = registry_backup.headers().get(HAS_KEY_HEADER);
+        let has_key_by_header = header.map(|value| value.as_bytes() == b"true");
+        let mut small_parts_bytes = self.download(registry_backup, REGISTRY).await?;
+        small_parts_bytes += self
             .download(registry.get("/genesis").await?, GENESIS)
             .await?;
+
         let spec = partial.read_genesis(partial.path().to_owned()).await?;
         let (has_key, appointment) = partial.verify_registry(&spec, password).map_err(|error| {
             match error.downcast_ref() {
@@ -92,27 +100,26 @@ impl Attempt<'_> {
                 _ => error,
             }
         })?;
-        let keep = async |snapshot| {
+
+        let store_and_verify = async |snapshot| {
             let bytes = self.download(snapshot, CHAIN).await?;
-            Ok((
-                partial
-                    .verify_chain(&spec, self.options.cpu_percent, appointment.clone())
-                    .await?,
-                bytes,
-            ))
+            let verified = partial
+                .verify_chain(&spec, self.options.cpu_percent, appointment.clone())
+                .await?;
+            Ok((verified, bytes))
         };
         let (source, ((contents, timelines), chain_bytes)) =
-            source::snapshot(registry, self.options, spec.origin(), keep).await?;
+            source::snapshot(registry, self.options, spec.origin(), store_and_verify).await?;
 
         let summary = BackupSummary {
             height: contents.height,
             state_root: Hash(contents.state_root.0),
             state_only: self.options.state_only,
             source_node: source,
-            size_bytes: bytes + chain_bytes,
+            size_bytes: small_parts_bytes + chain_bytes,
         };
         let manifest = Manifest {
-            has_authority_key: has_key.or(announced),
+            has_authority_key: has_key.or(has_key_by_header),
             ..Manifest::new(
                 self.target.name_for(time),
                 time,
@@ -122,12 +129,16 @@ impl Attempt<'_> {
                 summary,
             )
         };
-        if !self.options.state_only && !spec.origin().is_history_complete(manifest.oldest_block) {
+
+        let lacks_old_blocks =
+            !self.options.state_only && !spec.origin().is_history_complete(manifest.oldest_block);
+        if lacks_old_blocks {
             output::note(&format!(
                 "warning: {} has no blocks below {}, so the backup lacks them",
                 manifest.summary.source_node, manifest.oldest_block
             ));
         }
+
         let path = self.target.publish(&manifest)?;
         let removed = retention(self.options).map(|rule| self.target.retain(&manifest, rule));
         Ok(Outcome {
@@ -139,12 +150,11 @@ impl Attempt<'_> {
         })
     }
 
-    /// Writes a response to a file of the backup; returns its size.
+    /// Writes a response's body to a file of the backup, and returns the file's size in bytes.
     async fn download(&self, response: Response, name: &'static str) -> anyhow::Result<u64> {
-        let (mut file, mut transfer) = (
-            self.target.create(name)?,
-            Transfer::new(response, name, self.options),
-        );
+        let mut file = self.target.create(name)?;
+        let mut transfer = Transfer::new(response, name, self.options);
+
         while let Some(chunk) = transfer.chunk().await? {
             file.write(&chunk)?;
         }

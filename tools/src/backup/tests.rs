@@ -275,7 +275,7 @@ async fn a_wrong_password_or_a_second_run_writes_nothing() {
 }
 
 #[tokio::test]
-async fn a_registry_without_a_password_or_a_socket_is_said_to_need_the_setting() {
+async fn a_registry_without_a_password_or_a_socket_is_reported_to_need_a_password_file() {
     let site = Site::new().await;
     let problem = r#"{"type":"about:blank","title":"Conflict","status":409,"code":"no_backup_password","detail":"use --password-file"}"#;
     site.reply("/backup/registry", whole(problem.as_bytes().to_vec()));

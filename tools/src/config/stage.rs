@@ -1,5 +1,7 @@
-//! The first service of a Compose file. It stops the start if a setting is wrong, and gives each role copies of its own files:
-//! the services run as a user that cannot read the host's secrets.
+//! `axolotl config stage`, the first service of a Compose file.
+//!
+//! The command aborts the start if a setting is wrong. It also copies each role's files into that
+//! role's volume, because the services run as a user that cannot read the host's secrets.
 
 mod backup;
 
@@ -56,23 +58,30 @@ pub(super) fn run(args: &StageArgs, settings: &Settings) -> anyhow::Result<()> {
     );
     let plan = Plan::new(&sources, Launcher::Compose);
     let is_mounted = |path: &str| Path::new(path).starts_with(&args.from);
+
     let faults = Role::SERVICES.into_iter().flat_map(|role| {
         let mut values = plan.of(role).clone();
-        // Any other path is one inside the service's own container.
+        // Skip input files that are not mounted here: they are inside the service's own container.
         values
             .retain(|name, value| !sources.catalogue.is::<Input>(name) || is_mounted(&value.text));
         settings.launched_faults(role, &values)
     });
-    let mut across_roles = Faults::default();
-    check_methods(&plan, &mut across_roles);
-    report(&plan.findings, faults.chain(across_roles.lines).collect())?;
+    let mut cross_role_faults = Faults::default();
+    check_methods(&plan, &mut cross_role_faults);
+    report(
+        &plan.findings,
+        faults.chain(cross_role_faults.lines).collect(),
+    )?;
+
+    // Leave a large template for the registry to check, because this container has no room to sort
+    // its accounts.
     if let Some(template) = plan
         .text(Role::Registry, "GENESIS_TEMPLATE_FILE")
-        // This container has no room to sort the accounts of a large one; the registry checks it.
         .filter(|path| is_mounted(path) && !is_large(path.as_ref()))
     {
         read_template(template.as_ref()).context("GENESIS_TEMPLATE_FILE")?;
     }
+
     if let Some(Ok(url)) = plan
         .text(Role::Registry, "BACKUP_URL")
         .map(str::parse::<BackupUrl>)
@@ -87,8 +96,10 @@ pub(super) fn run(args: &StageArgs, settings: &Settings) -> anyhow::Result<()> {
             backup::share(&args.to.join("backup"))?;
         }
     }
+
     for role in Role::SERVICES {
-        // The registry hands the nodes' files to the replacements that it starts, and backs up those of every role.
+        // The registry gets the files of every role: it backs them all up, and passes the nodes'
+        // files to the replacement nodes that it starts.
         let files: Vec<&Path> = Role::SERVICES
             .into_iter()
             .filter(|owner| *owner == role || role == Role::Registry)
@@ -97,9 +108,10 @@ pub(super) fn run(args: &StageArgs, settings: &Settings) -> anyhow::Result<()> {
             .map(|(_, value)| value.text.as_ref())
             .collect();
         let volume = args.to.join(role.name());
-        fill(&volume, &files).with_context(|| volume.display().to_string())?;
+        mirror_files(&volume, &files).with_context(|| volume.display().to_string())?;
     }
-    hand_over(plan, args)?;
+
+    save_plan_for_registry(plan, args)?;
     output::print("The settings are valid.\n")
 }
 
@@ -123,46 +135,51 @@ fn stage_follower(args: &StageArgs, settings: &Settings, sources: &Sources) -> a
         .filter(|path| path.starts_with(&args.from))
         .collect();
     let volume = args.to.join(Role::Node.name());
-    fill(&volume, &files).with_context(|| volume.display().to_string())?;
+    mirror_files(&volume, &files).with_context(|| volume.display().to_string())?;
 
     output::print("The settings are valid.\n")
 }
 
-/// Gives the registry the settings of every role, for its backups. They name the copies in its volume.
-fn hand_over(mut plan: Plan, args: &StageArgs) -> anyhow::Result<()> {
+/// Writes the settings of every role to the registry's volume, for its backups. Paths of mounted
+/// files are rewritten to name the copies in that volume.
+fn save_plan_for_registry(mut plan: Plan, args: &StageArgs) -> anyhow::Result<()> {
     plan.map_files(|path| {
         let copy = Path::new(path).strip_prefix(&args.from);
         copy.map_or(path.to_owned(), |name| name.to_string_lossy().into_owned())
     });
     let saved = SavedSettings::new(plan.catalogue(), |role| plan.of(role).clone());
+
+    // Change the owner before the rename, so that a running registry never finds a file that it
+    // cannot read.
     let file = args.to.join(Role::Registry.name()).join(PLAN_FILE);
-    // A running registry must never find a file that it cannot read.
-    let new = file.with_extension("new");
-    write_atomic(&new, &saved.to_json())?;
-    chown(&new, Some(IMAGE_USER), Some(IMAGE_USER))
-        .and_then(|()| fs::rename(&new, &file))
+    let new_file = file.with_extension("new");
+    write_atomic(&new_file, &saved.to_json())?;
+    chown(&new_file, Some(IMAGE_USER), Some(IMAGE_USER))
+        .and_then(|()| fs::rename(&new_file, &file))
         .with_context(|| file.display().to_string())
 }
 
-/// Leaves a directory with copies of exactly these files, besides the plan.
-fn fill(directory: &Path, files: &[&Path]) -> anyhow::Result<()> {
-    for old in fs::read_dir(directory)? {
-        let old = old?;
-        if old.file_name() != PLAN_FILE
-            && files
+/// Copies `files` into `directory`, and removes every other file there except the plan.
+fn mirror_files(directory: &Path, files: &[&Path]) -> anyhow::Result<()> {
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        let name = entry.file_name();
+        let is_wanted = name == PLAN_FILE
+            || files
                 .iter()
-                .all(|file| file.file_name() != Some(&old.file_name()))
-        {
-            fs::remove_file(old.path())?;
+                .any(|file| file.file_name() == Some(name.as_os_str()));
+        if !is_wanted {
+            fs::remove_file(entry.path())?;
         }
     }
+
     for file in files {
         let copy = directory.join(file.file_name().unwrap_or_default());
         if is_large(file) {
             copy_text(file, &copy)?;
         } else {
             let content = zeroize::Zeroizing::new(fs::read(file)?);
-            // A running service may read it at any moment.
+            // A running service may read the copy at any moment, so replace it only if it differs.
             if fs::read(&copy).ok().as_ref() != Some(&*content) {
                 write_atomic(&copy, &content)?;
             }

@@ -5,20 +5,23 @@ use std::collections::BTreeSet;
 use axolotl_common::{
     PublicKey,
     registry_api::{
-        ChainView, HealthCondition, NodeState, NodeStatus, StatusCheckStrictness, VotingFaultCode,
+        ChainView, HealthCondition, NodeState, NodeStatus, StatusCheckStrictness, StatusResponse,
+        VotingFaultCode,
     },
 };
 use axolotl_service::registry_urls::NO_REPLICA_ADVICE;
 use serde::Serialize;
 
-use super::observe::{DiskFacts, Listener, Observations, PortFacts, RegistryFacts, Unseen};
+use super::observe::{
+    DiskFacts, Listener, ObservationError, Observations, PortFacts, RegistryFacts,
+};
 use crate::status::too_few;
 
-/// With less free disk than this a node stops soon.
+/// The disk check fails below this much free space, because the node will stop soon.
 const DISK_FAIL_BYTES: u64 = 100 << 20;
-/// With less free disk than this a warning is given.
+/// The disk check warns below this much free space.
 const DISK_WARN_BYTES: u64 = 1 << 30;
-/// The registry refuses signatures whose clock differs by this much.
+/// The registry refuses signed calls from a machine whose clock differs by this much.
 const CLOCK_FAIL_MS: i64 = 30_000;
 /// Synchronised clocks differ by less than this.
 const CLOCK_WARN_MS: i64 = 2_000;
@@ -78,9 +81,9 @@ fn finding(
 /// follower, and `access` only as a warning.
 pub fn judge(facts: &Observations) -> Vec<Finding> {
     let registry = facts.registry.as_ref();
-    let own = facts.node.as_ref().map(|(own, _)| own);
-    let damaged = own.map_or(0, |own| own.damaged_blocks);
-    let view = own.and_then(|own| own.view.as_deref());
+    let own_status = facts.node.as_ref().map(|(node, _)| node);
+    let damaged_blocks = own_status.map_or(0, |node| node.damaged_blocks);
+    let view = own_status.and_then(|node| node.view.as_deref());
     let is_follower = view.is_some_and(|view| view.is_follower);
 
     let mut findings = vec![
@@ -90,7 +93,7 @@ pub fn judge(facts: &Observations) -> Vec<Finding> {
             |registry| judge_dns(registry, &facts.ports.rpc.1),
         ),
         judge_ports(&facts.ports, is_follower),
-        judge_disk(&facts.disk, damaged),
+        judge_disk(&facts.disk, damaged_blocks),
         registry.map_or_else(|| ok("clock", "no registry to compare with"), judge_clock),
         if is_follower {
             ok("peers", "a follower needs none")
@@ -103,13 +106,14 @@ pub fn judge(facts: &Observations) -> Vec<Finding> {
     ];
 
     findings.extend(facts.own_conditions.as_deref().map(judge_conditions));
-    if let Some(warning) = &facts.republishing {
+    if let Some(warning) = &facts.republishing_warning {
         findings.push(finding("access", CheckResult::Warn, warning, None));
     }
     findings
 }
 
-/// Returns the findings for a home whose chain is stopped. Only its disk can be checked, and may be the cause.
+/// Returns the findings for a stopped chain of `axolotl up`. Only the disk can be checked, and it
+/// may be the reason why the chain stopped.
 pub(super) fn judge_stopped(error: &anyhow::Error, disk: &DiskFacts) -> [Finding; 2] {
     [
         finding("registry", CheckResult::Fail, format!("{error:#}"), None),
@@ -117,25 +121,29 @@ pub(super) fn judge_stopped(error: &anyhow::Error, disk: &DiskFacts) -> [Finding
     ]
 }
 
-/// Judges what a member's or follower's own nodes report.
+/// Judges the health conditions that a consortium member's or follower's own nodes report.
 pub(super) fn judge_conditions(conditions: &[HealthCondition]) -> Finding {
-    let messages = Vec::from_iter(conditions.iter().map(|one| one.message.as_str()));
+    let messages = Vec::from_iter(
+        conditions
+            .iter()
+            .map(|condition| condition.message.as_str()),
+    );
     let found = messages.join("; ");
     let advice = "See `axolotl status`, and docs/member-monitoring.md";
 
+    let has_failure = conditions
+        .iter()
+        .any(|condition| condition.fails(StatusCheckStrictness::Check));
     if conditions.is_empty() {
         ok("health", "no node reports a fault")
-    } else if conditions
-        .iter()
-        .any(|one| one.fails(StatusCheckStrictness::Check))
-    {
+    } else if has_failure {
         fail("health", found, advice)
     } else {
         warn("health", found, advice)
     }
 }
 
-/// Reports a registry that `doctor` has not asked itself.
+/// Judges the registry by the node's view of it, for when `doctor` has not queried the registry.
 fn judge_registry_of_node(view: Option<&ChainView>) -> Finding {
     match view.filter(|view| view.owner.is_some()) {
         None => ok("registry", "none is used"),
@@ -155,23 +163,29 @@ fn judge_registry(registry: &RegistryFacts) -> Finding {
         Err(why) => {
             let advice = if why.is_unauthorized() {
                 "Pass its read token with --read-token-file"
-            } else if registry.replica_faults.is_empty() {
+            } else if registry.other_replica_errors.is_empty() {
                 "Start the registry, or set REGISTRY_URL; for a standalone node, use --without-registry"
             } else {
                 &NO_REPLICA_ADVICE.replace('\n', " ")
             };
-            let all = [why].into_iter().chain(&registry.replica_faults);
-            return fail("registry", causes(all), advice);
+            let errors = [why].into_iter().chain(&registry.other_replica_errors);
+            return fail("registry", join_first_lines(errors), advice);
         }
     };
+
     let counts = format!(
         "{url} answers: {} of {} nodes healthy",
         status.healthy_nodes, status.total_nodes
     );
-    let counts = match registry.replica_faults.is_empty() {
-        true => counts,
-        false => format!("{counts}; {}", causes(&registry.replica_faults)),
+    let counts = if registry.other_replica_errors.is_empty() {
+        counts
+    } else {
+        format!(
+            "{counts}; {}",
+            join_first_lines(&registry.other_replica_errors)
+        )
     };
+
     if let Some(forming) = &status.genesis_waits_for {
         let found = format!("{counts}; the chain is forming: {forming}");
         return warn(
@@ -188,22 +202,25 @@ fn judge_registry(registry: &RegistryFacts) -> Finding {
             "See `axolotl status`; start nodes that are down",
         );
     }
+
     let warnings: Vec<&str> = crate::status::warnings(status)
-        .map(|w| w.message.as_str())
+        .map(|warning| warning.message.as_str())
         .collect();
     if !warnings.is_empty() {
         let found = format!("{counts}; it warns: {}", warnings.join("; "));
         return warn("registry", found, "See `axolotl status`");
     }
-    if !registry.replica_faults.is_empty() {
+    if !registry.other_replica_errors.is_empty() {
         let advice = "Start the missing replicas, or correct REGISTRY_URL";
         return warn("registry", counts, advice);
     }
+
     ok("registry", counts)
 }
 
-/// Joins the first line of each error, which says what happened; `doctor` gives its own advice.
-fn causes<'a>(errors: impl IntoIterator<Item = &'a Unseen>) -> String {
+/// Joins the first line of each error, which says what happened. The other lines are dropped,
+/// because `doctor` gives its own advice.
+fn join_first_lines<'a>(errors: impl IntoIterator<Item = &'a ObservationError>) -> String {
     let texts: Vec<String> = errors.into_iter().map(ToString::to_string).collect();
     let lines: Vec<&str> = texts
         .iter()
@@ -215,31 +232,30 @@ fn causes<'a>(errors: impl IntoIterator<Item = &'a Unseen>) -> String {
 fn judge_dns(registry: &RegistryFacts, rpc: &Listener) -> Finding {
     let host = registry.url.trim_start_matches("http://");
     let host = host.trim_start_matches("https://");
-    match &registry.resolved {
+    let has_unresolved_nodes = !registry.unresolved_node_names.is_empty();
+    let has_gateway = matches!(rpc, Listener::Gateway { .. });
+
+    match &registry.resolved_addresses {
         Err(why) => {
             let found = format!("the name in {host} is not known: {why}");
             let advice = "Is this machine (or container) in the registry's network? In Docker: network \
                           axolotl_blockchain";
             fail("dns", found, advice)
         }
-        Ok(_)
-            if !registry.unresolved_nodes.is_empty() && matches!(rpc, Listener::Gateway { .. }) =>
-        {
-            ok(
-                "dns",
-                "the nodes are known by name inside of their own network, and clients use the gateway",
-            )
-        }
-        Ok(_) if !registry.unresolved_nodes.is_empty() => {
+        Ok(_) if has_unresolved_nodes && has_gateway => ok(
+            "dns",
+            "the nodes are known by name inside of their own network, and clients use the gateway",
+        ),
+        Ok(_) if has_unresolved_nodes => {
             let found = format!(
                 "this machine does not know the names {}",
-                registry.unresolved_nodes.join(", ")
+                registry.unresolved_node_names.join(", ")
             );
             let advice =
                 "Normal outside of the nodes' own network; inside, those containers are gone";
             warn("dns", found, advice)
         }
-        Ok(_) if !registry.is_name => ok("dns", "the registry is named by its address"),
+        Ok(_) if !registry.has_host_name => ok("dns", "the registry is named by its address"),
         Ok(addresses) => {
             let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
             ok("dns", format!("{host} is {}", addresses.join(", ")))
@@ -248,53 +264,56 @@ fn judge_dns(registry: &RegistryFacts, rpc: &Listener) -> Finding {
 }
 
 fn judge_ports(ports: &PortFacts, is_follower: bool) -> Finding {
-    let mut named = vec![
+    let mut expected_ports = vec![
         ("HTTP", "HTTP_PORT", &ports.http),
         ("JSON-RPC", "RPC_PORT", &ports.rpc),
     ];
     if !is_follower {
-        named.push(("libp2p", "PORT", &ports.p2p));
+        expected_ports.push(("libp2p", "PORT", &ports.p2p));
     }
 
-    for (name, variable, (port, listener)) in &named {
+    for (name, variable, (port, listener)) in &expected_ports {
         if let Listener::Other { detail } = listener {
             let found = format!("port {port} ({name}) belongs to another program: {detail}");
             let advice = format!("Stop that program, or set {variable} to the node's own port");
             return fail("ports", found, &advice);
         }
     }
+
     if let (port, Listener::Gateway { is_ready }) = &ports.rpc {
-        return match is_ready {
-            true => ok(
+        return if *is_ready {
+            ok(
                 "ports",
                 format!(
                     "clients find the chain at port {port}, a gateway's; nodes have ports of their own"
                 ),
-            ),
-            false => fail(
+            )
+        } else {
+            fail(
                 "ports",
                 format!("the gateway at port {port} reaches no node"),
                 "See `axolotl status`; start nodes that are down",
-            ),
+            )
         };
     }
-    let list = |wanted: &Listener| {
-        let of = named
+
+    let ports_with = |wanted: &Listener| {
+        expected_ports
             .iter()
-            .filter(|(_, _, (_, listener))| listener == wanted);
-        let of: Vec<String> = of
+            .filter(|(_, _, (_, listener))| listener == wanted)
             .map(|(name, _, (port, _))| format!("{port} ({name})"))
-            .collect();
-        of.join(", ")
+            .collect::<Vec<_>>()
+            .join(", ")
     };
-    let silent = list(&Listener::Nobody);
-    if silent.is_empty() {
+    let closed_ports = ports_with(&Listener::Nobody);
+    if closed_ports.is_empty() {
         return ok(
             "ports",
-            format!("the node listens on {}", list(&Listener::Node)),
+            format!("the node listens on {}", ports_with(&Listener::Node)),
         );
     }
-    let found = format!("nothing listens on {silent}");
+
+    let found = format!("nothing listens on {closed_ports}");
     if ports.rpc.1 == Listener::Node {
         let advice =
             "Normal for a container that publishes JSON-RPC only; else set HTTP_PORT and PORT";
@@ -309,15 +328,16 @@ const UNFIT_ADVICE: &str = "Keep the data directory, which may hold the last blo
 
 fn judge_disk(disk: &DiskFacts, damaged_blocks: usize) -> Finding {
     let path = disk.path.display();
-    let free = match &disk.free_bytes {
+    let free_bytes = match &disk.free_bytes {
         Ok(free) => *free,
         Err(why) => {
             let advice = "Set DATA_DIR to the node's directory, or start the node: it creates one";
             return warn("disk", format!("{path} cannot be inspected: {why}"), advice);
         }
     };
-    let found = format!("{} free in {path}", megabytes(free));
-    if disk.is_data_dir && !disk.writable {
+
+    let found = format!("{} free in {path}", format_size(free_bytes));
+    if disk.is_data_dir && !disk.is_writable {
         let found = format!("{path} is not writable for this user");
         return fail(
             "disk",
@@ -325,14 +345,14 @@ fn judge_disk(disk: &DiskFacts, damaged_blocks: usize) -> Finding {
             "Run as the node's user, or give it the directory (chown)",
         );
     }
-    if free < DISK_FAIL_BYTES {
+    if free_bytes < DISK_FAIL_BYTES {
         return fail(
             "disk",
             found,
             "Free some space: a node stops when its disk is full",
         );
     }
-    if free < DISK_WARN_BYTES {
+    if free_bytes < DISK_WARN_BYTES {
         return warn("disk", found, "Free some space soon");
     }
     if damaged_blocks > 0 {
@@ -343,7 +363,7 @@ fn judge_disk(disk: &DiskFacts, damaged_blocks: usize) -> Finding {
     ok("disk", found)
 }
 
-fn megabytes(bytes: u64) -> String {
+fn format_size(bytes: u64) -> String {
     match bytes >> 20 {
         mib @ 0..10_240 => format!("{mib} MiB"),
         mib => format!("{} GiB", mib >> 10),
@@ -351,13 +371,14 @@ fn megabytes(bytes: u64) -> String {
 }
 
 fn judge_clock(registry: &RegistryFacts) -> Finding {
-    let Some(ahead) = registry.ahead_ms else {
+    let Some(ahead) = registry.clock_ahead_ms else {
         let found = "not known: the registry sent no time";
         return warn("clock", found, "See the line of the registry");
     };
-    let way = if ahead > 0 { "ahead of" } else { "behind" };
+
+    let direction = if ahead > 0 { "ahead of" } else { "behind" };
     let found = format!(
-        "{:.1} s {way} the registry's",
+        "{:.1} s {direction} the registry's",
         ahead.unsigned_abs() as f64 / 1_000.0
     );
     let advice = "Set both clocks by NTP: the registry refuses calls that are 30 s off";
@@ -369,18 +390,19 @@ fn judge_clock(registry: &RegistryFacts) -> Finding {
 }
 
 fn judge_peers(facts: &Observations) -> Finding {
-    let (own, members) = match &facts.node {
-        Some(answer) => answer,
-        None => return unknown("peers", facts),
+    let Some((own, validators)) = &facts.node else {
+        return status_unknown("peers", facts);
     };
-    let n = members.keys.len();
+
+    let validator_count = validators.keys.len();
     let reaches = |key: &PublicKey| *key == own.public_key || own.reachable_peers.contains(key);
-    let reached = members.keys.iter().filter(|key| reaches(key)).count();
+    let reached = validators.keys.iter().filter(|key| reaches(key)).count();
     let found = format!(
-        "{} connected; {reached} of {n} validators answer, quorum {}",
-        own.peer_count, members.quorum
+        "{} connected; {reached} of {validator_count} validators answer, quorum {}",
+        own.peer_count, validators.quorum
     );
-    if reached < members.quorum {
+
+    if reached < validators.quorum {
         let advice = "No block can be finalised from here: look whether the others run, and whether \
                       their libp2p ports can be reached (firewall, ADVERTISE_ADDR, BOOTSTRAP_PEERS)";
         return fail("peers", found, advice);
@@ -392,75 +414,39 @@ fn judge_peers(facts: &Observations) -> Finding {
         );
         return warn("peers", found, "Wait until it has caught up");
     }
-    if reached < n {
+    if reached < validator_count {
         return warn("peers", found, "See `axolotl nodes` for who is missing");
     }
     ok("peers", found)
 }
 
-/// Judges whether the node votes, where it should; nodes that must not vote, here or elsewhere, are reported.
+/// Judges whether the node votes if it should. Also reports any node of the chain that is unfit to
+/// vote, or whose votes or proposals are faulty.
 fn judge_vote(facts: &Observations) -> Finding {
     let status = facts.registry.as_ref().map(|registry| &registry.status);
-    let own = facts.node.as_ref().map(|(own, _)| own);
-    // A gateway may have asked any node, on any machine.
-    let node = match (&facts.ports.rpc.1, own.and_then(|own| own.node_id.as_ref())) {
+    let own = facts.node.as_ref().map(|(node, _)| node);
+
+    // A gateway may have forwarded the request to any node on any machine, so name that node.
+    let node = match (
+        &facts.ports.rpc.1,
+        own.and_then(|node| node.node_id.as_ref()),
+    ) {
         (Listener::Gateway { .. }, Some(label)) => format!("{label}, behind the gateway,"),
         _ => "this node".to_owned(),
     };
-    if let Some(why) = own.and_then(|own| own.unfit_reason.as_ref()) {
+    if let Some(why) = own.and_then(|node| node.unfit_reason.as_ref()) {
         let found = format!("{node} is unfit, it follows without voting: {why}");
         return fail("vote", found, UNFIT_ADVICE);
     }
-    if let Some(Ok(status)) = status {
-        let unfit = status
-            .nodes
-            .values()
-            .filter(|node| node.state == NodeState::Unfit)
-            .map(|node| match &node.state_explanation {
-                Some(why) => format!("{} ({why})", node.id),
-                None => node.id.to_string(),
-            });
-        let unfit: Vec<String> = unfit.collect();
-        if !unfit.is_empty() {
-            let found = format!("unfit to vote: {}", unfit.join(", "));
-            return warn("vote", found, UNFIT_ADVICE);
-        }
-        let equivocates = |node: &&NodeStatus| {
-            let symptom = node.voting_fault.as_ref();
-            symptom.is_some_and(|symptom| symptom.code == VotingFaultCode::Equivocating)
-        };
-        if let Some(node) = status.nodes.values().find(equivocates) {
-            let found = format!("{} signed two conflicting messages", node.id);
-            let advice = "Its key is stolen or runs twice: stop it and every copy of its data directory; let it rejoin with a new one";
-            return warn("vote", found, advice);
-        }
-        let silent = status.nodes.values().filter_map(|node| {
-            let symptom = node.voting_fault.as_ref()?;
-            Some(format!(
-                "{} is {} ({})",
-                node.id, symptom.code, symptom.description
-            ))
-        });
-        let silent: Vec<String> = silent.collect();
-        if !silent.is_empty() {
-            let advice = "The node reconnects automatically; if this persists, check its log and the network between it \
-                 and the listed peers";
-            return warn("vote", silent.join("; "), advice);
-        }
-        // Single blocks that came too late are caused by load; an invalid one is never an accident.
-        let lying = status.nodes.values().filter_map(|node| {
-            let faults = node.block_proposal_faults.as_ref()?;
-            (faults.invalid_blocks > 0).then(|| format!("{} {faults}", node.id))
-        });
-        let lying: Vec<String> = lying.collect();
-        if !lying.is_empty() {
-            let advice = "Compare the binary versions on these machines and check their logs; \
-                 replace the node whose blocks several others report";
-            return warn("vote", lying.join("; "), advice);
-        }
+
+    if let Some(Ok(status)) = status
+        && let Some(warning) = find_voting_fault(status)
+    {
+        return warning;
     }
+
     match own {
-        None => unknown("vote", facts),
+        None => status_unknown("vote", facts),
         Some(own) if own.voting => ok("vote", format!("{node} votes in epoch {}", own.epoch)),
         Some(own) if own.is_validator => warn(
             "vote",
@@ -477,8 +463,71 @@ fn judge_vote(facts: &Observations) -> Finding {
     }
 }
 
-/// Reports a check that needs a node's status, which is missing.
-fn unknown(check: &'static str, facts: &Observations) -> Finding {
+/// Returns a warning about the first kind of voting fault that the registry sees in any node.
+fn find_voting_fault(status: &StatusResponse) -> Option<Finding> {
+    let unfit_nodes: Vec<String> = status
+        .nodes
+        .values()
+        .filter(|node| node.state == NodeState::Unfit)
+        .map(|node| match &node.state_explanation {
+            Some(why) => format!("{} ({why})", node.id),
+            None => node.id.to_string(),
+        })
+        .collect();
+    if !unfit_nodes.is_empty() {
+        let found = format!("unfit to vote: {}", unfit_nodes.join(", "));
+        return Some(warn("vote", found, UNFIT_ADVICE));
+    }
+
+    let equivocates = |node: &&NodeStatus| {
+        node.voting_fault
+            .as_ref()
+            .is_some_and(|fault| fault.code == VotingFaultCode::Equivocating)
+    };
+    if let Some(node) = status.nodes.values().find(equivocates) {
+        let found = format!("{} signed two conflicting messages", node.id);
+        let advice = "Its key is stolen or runs twice: stop it and every copy of its data directory; let it rejoin with a new one";
+        return Some(warn("vote", found, advice));
+    }
+
+    let voting_faults: Vec<String> = status
+        .nodes
+        .values()
+        .filter_map(|node| {
+            let fault = node.voting_fault.as_ref()?;
+            Some(format!(
+                "{} is {} ({})",
+                node.id, fault.code, fault.description
+            ))
+        })
+        .collect();
+    if !voting_faults.is_empty() {
+        let advice = "The node reconnects automatically; if this persists, check its log and the network between it \
+             and the listed peers";
+        return Some(warn("vote", voting_faults.join("; "), advice));
+    }
+
+    // Report only nodes that proposed an invalid block, which is never an accident. An occasional
+    // late block is caused by load.
+    let faulty_proposers: Vec<String> = status
+        .nodes
+        .values()
+        .filter_map(|node| {
+            let faults = node.block_proposal_faults.as_ref()?;
+            (faults.invalid_blocks > 0).then(|| format!("{} {faults}", node.id))
+        })
+        .collect();
+    if !faulty_proposers.is_empty() {
+        let advice = "Compare the binary versions on these machines and check their logs; \
+             replace the node whose blocks several others report";
+        return Some(warn("vote", faulty_proposers.join("; "), advice));
+    }
+
+    None
+}
+
+/// Returns the warning for a check that cannot be made, because the node's status is missing.
+fn status_unknown(check: &'static str, facts: &Observations) -> Finding {
     let (found, advice) = match facts.ports.rpc.1 {
         Listener::Gateway { is_ready: true } => (
             "unknown: the gateway is ready, but returned no node's status",
@@ -490,15 +539,15 @@ fn unknown(check: &'static str, facts: &Observations) -> Finding {
 }
 
 fn judge_genesis(facts: &Observations) -> Finding {
-    let other = "This data directory belongs to another chain: use another one";
-    let mut named = Vec::new();
+    // Collect the genesis hash from every source that has one. They must all agree.
+    let mut hashes = Vec::new();
     match &facts.node {
-        Some((own, _)) => named.extend(own.genesis_hash.map(|hash| ("the node", hash))),
-        None if facts.stored_genesis.is_none() => return unknown("genesis", facts),
+        Some((own, _)) => hashes.extend(own.genesis_hash.map(|hash| ("the node", hash))),
+        None if facts.stored_genesis_hash.is_none() => return status_unknown("genesis", facts),
         None => {}
     }
-    match &facts.stored_genesis {
-        Some(Ok(hash)) => named.push(("the data directory", *hash)),
+    match &facts.stored_genesis_hash {
+        Some(Ok(hash)) => hashes.push(("the data directory", *hash)),
         Some(Err(why)) => {
             return fail(
                 "genesis",
@@ -509,9 +558,10 @@ fn judge_genesis(facts: &Observations) -> Finding {
         None => {}
     }
     if let Some(Ok(status)) = facts.registry.as_ref().map(|registry| &registry.status) {
-        named.extend(status.genesis_hash.map(|hash| ("the registry", hash)));
+        hashes.extend(status.genesis_hash.map(|hash| ("the registry", hash)));
     }
-    match &facts.template {
+
+    match &facts.template_differences {
         Some(Ok(differences)) if !differences.is_empty() => {
             let found = format!(
                 "the chain was created from a different template: {}",
@@ -531,43 +581,49 @@ fn judge_genesis(facts: &Observations) -> Finding {
         }
         _ => {}
     }
-    let Some(((first, hash), rest)) = named.split_first() else {
+
+    let Some(((first_source, hash), rest)) = hashes.split_first() else {
         return warn("genesis", "none yet", "Wait until the chain is formed");
     };
-    if let Some((who, differs)) = rest.iter().find(|(_, other)| other != hash) {
+    if let Some((other_source, other_hash)) = rest.iter().find(|(_, other)| other != hash) {
         return fail(
             "genesis",
-            format!("{first} has {hash}, {who} has {differs}"),
-            other,
+            format!("{first_source} has {hash}, {other_source} has {other_hash}"),
+            "This data directory belongs to another chain: use another one",
         );
     }
-    let who: Vec<&str> = named.iter().map(|(who, _)| *who).collect();
-    ok("genesis", format!("{hash} ({})", who.join(", ")))
+
+    let sources: Vec<&str> = hashes.iter().map(|(source, _)| *source).collect();
+    ok("genesis", format!("{hash} ({})", sources.join(", ")))
 }
 
 fn judge_version(facts: &Observations) -> Finding {
-    let mine = env!("CARGO_PKG_VERSION");
+    let own_version = env!("CARGO_PKG_VERSION");
     let mut versions = BTreeSet::new();
-    let mut seen = Vec::new();
+    let mut version_notes = Vec::new();
     if let Some((own, _)) = &facts.node {
         versions.insert(own.software_version.clone());
-        seen.push(format!("the node {}", own.software_version));
+        version_notes.push(format!("the node {}", own.software_version));
     }
     if let Some(Ok(status)) = facts.registry.as_ref().map(|registry| &registry.status) {
         for node in status.nodes.values().filter(|node| node.is_healthy) {
             versions.insert(node.software_version.clone());
-            if node.software_version != mine {
-                seen.push(format!("{} {}", node.id, node.software_version));
+            if node.software_version != own_version {
+                version_notes.push(format!("{} {}", node.id, node.software_version));
             }
         }
     }
+
     if versions.is_empty() {
-        return unknown("version", facts);
+        return status_unknown("version", facts);
     }
-    if versions.iter().all(|version| version == mine) {
-        return ok("version", format!("{mine} everywhere"));
+    if versions.iter().all(|version| version == own_version) {
+        return ok("version", format!("{own_version} everywhere"));
     }
-    let found = format!("this program is {mine}, {}", seen.join(", "));
+    let found = format!(
+        "this program is {own_version}, {}",
+        version_notes.join(", ")
+    );
     warn(
         "version",
         found,

@@ -1,7 +1,8 @@
 //! `axolotl doctor`: finds what keeps this machine's node from working, one line for each check.
 //!
-//! [`observe`] collects facts and judges nothing; [`judge`] is pure. So every finding can be tested, and one
-//! fault shows once: what could not be checked because of it is reported as unknown, not as broken.
+//! [`observe`] only collects facts, and [`judge`] is a pure function of those facts, so every
+//! finding can be tested. Each fault is reported once: a check that it prevents is reported as
+//! unknown, not as failed.
 
 pub mod judge;
 pub mod observe;
@@ -74,8 +75,14 @@ pub struct DoctorArgs {
 }
 
 impl DoctorArgs {
-    /// Examines a node of the local chain that was found, unless one is named: the default ports may be another chain's.
-    async fn follow(&mut self, registry: &RegistryClient, home: Option<&Home>, sources: &Sources) {
+    /// Switches to the ports of a node of the local chain that was found, because the default ports
+    /// may belong to another chain. Does nothing if the user named a registry or a port.
+    async fn adopt_local_ports(
+        &mut self,
+        registry: &RegistryClient,
+        home: Option<&Home>,
+        sources: &Sources,
+    ) {
         let is_named = |name| sources.get(axolotl_settings::Role::Node, name).is_some();
         if self.registry.named().is_some()
             || registry.urls().current().reveal() == DEFAULT_REGISTRY_URL
@@ -83,6 +90,7 @@ impl DoctorArgs {
         {
             return;
         }
+
         let nodes = registry
             .status()
             .await
@@ -93,6 +101,7 @@ impl DoctorArgs {
             .values()
             .filter(|node| node.runtime.is_some())
             .find_map(|node| Some((node.port, port(&node.http_url)?, port(url_of(node))?)));
+
         if let Some(ports) = ports {
             (self.port, self.http_port, self.rpc_port) = ports;
         } else if let Some(description) = home.and_then(Home::description) {
@@ -106,7 +115,8 @@ impl DoctorArgs {
 /// # Errors
 /// When an address is invalid, or standard output cannot be written to.
 pub async fn run(mut args: DoctorArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
-    // Trust the registry as the node does.
+    // Verify the registry's certificate as the node does: by the CA file, or else by the CA hash in
+    // the join token.
     let names_ca = |file: &PathBuf| Trust::from_file(file, ca_hash_in).is_ok();
     let ca = args
         .registry
@@ -122,14 +132,16 @@ pub async fn run(mut args: DoctorArgs, sources: &Sources) -> anyhow::Result<Exit
     let mut own_conditions = None;
     if let Some(endpoints) = OwnEndpoints::in_settings(&chain, sources) {
         let survey = Box::pin(endpoints.ask(&chain, sources, args.timeout)).await?;
-        // A site directory is on an operator's computer, whose ports and disk say nothing.
+        // A site directory is on an operator's computer, whose ports and disk are irrelevant to
+        // the nodes. Report only the nodes' health conditions.
         if endpoints.nodes.is_empty() {
             return report(&args, &[judge::judge_conditions(&survey.conditions())]);
         }
         own_conditions = Some(survey.conditions());
     }
 
-    let target = (!args.without_registry && own_conditions.is_none())
+    let needs_registry = !args.without_registry && own_conditions.is_none();
+    let target = needs_registry
         .then(|| chain.find(sources, Purpose::Read))
         .transpose()?;
     let home = match (&target, args.registry.local.home.as_deref()) {
@@ -147,24 +159,28 @@ pub async fn run(mut args: DoctorArgs, sources: &Sources) -> anyhow::Result<Exit
         None => None,
     };
     if let Some(registry) = &registry {
-        args.follow(registry, home.as_ref(), sources).await;
+        args.adopt_local_ports(registry, home.as_ref(), sources)
+            .await;
     }
-    let turning = output::spinner("looking");
+
+    let spinner = output::spinner("looking");
     let home = home.as_ref().map(Home::path);
     let mut facts = observe::observe(&args, registry.as_ref(), home).await?;
-    turning.finish_and_clear();
+    spinner.finish_and_clear();
 
     facts.own_conditions = own_conditions;
     rely_on_node_of_member(&mut facts, args.registry.named().is_some());
     report(&args, &judge::judge(&facts))
 }
 
-/// Takes the node's word in place of the registry's, if the node is a member's and the registry is
-/// not this user's to read. A registry that was named and cannot be reached stays a fault.
+/// Uses the node's own health report instead of the registry's status, if the node is a follower or
+/// belongs to a consortium member, and the registry is not meant for this user to read. A registry
+/// that the user named and that cannot be reached remains a fault.
 fn rely_on_node_of_member(facts: &mut Observations, is_registry_named: bool) {
     let Some((node, _)) = facts.node.as_ref().filter(|(node, _)| is_of_member(node)) else {
         return;
     };
+
     let is_follower = node.view.as_ref().is_some_and(|view| view.is_follower);
     let is_registry_foreign = match facts.registry.as_ref().map(|registry| &registry.status) {
         None => true,
@@ -190,6 +206,7 @@ fn report(args: &DoctorArgs, findings: &[Finding]) -> anyhow::Result<ExitCode> {
     } else {
         output::print(&render(findings, args.colour.on()))?;
     }
+
     Ok(if failed {
         ExitCode::FAILURE
     } else {
@@ -197,10 +214,10 @@ fn report(args: &DoctorArgs, findings: &[Finding]) -> anyhow::Result<ExitCode> {
     })
 }
 
-fn render(findings: &[Finding], colours: bool) -> String {
+fn render(findings: &[Finding], use_colour: bool) -> String {
     let mut text = String::new();
     for finding in findings {
-        let (word, colour) = match finding.verdict {
+        let (label, colour) = match finding.verdict {
             CheckResult::Ok => ("ok  ", Colour::Green),
             CheckResult::Warn => ("warn", Colour::Yellow),
             CheckResult::Fail => ("fail", Colour::Red),
@@ -208,10 +225,10 @@ fn render(findings: &[Finding], colours: bool) -> String {
         let advice = finding
             .advice
             .as_deref()
-            .map_or(String::new(), |todo| format!(". {todo}"));
+            .map_or(String::new(), |advice| format!(". {advice}"));
         text.push_str(&format!(
             "{}  {:<8}  {}{advice}\n",
-            colour.paint(word, colours),
+            colour.paint(label, use_colour),
             finding.check,
             finding.found.replace('\n', " ")
         ));

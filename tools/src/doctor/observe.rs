@@ -37,26 +37,27 @@ pub struct Observations {
     pub registry: Option<RegistryFacts>,
     /// The node's ports.
     pub ports: PortFacts,
-    /// The node's status and its epoch; `None` when the node does not answer.
-    pub node: Option<(NodeSelfStatus, Members)>,
+    /// The node's status and its validator set; `None` when the node does not answer.
+    pub node: Option<(NodeSelfStatus, ValidatorSet)>,
     /// The disk.
     pub disk: DiskFacts,
     /// Hash of the genesis in the data directory, if a directory is named and holds one.
-    pub stored_genesis: Option<Result<Hash, Unseen>>,
-    /// Where the chain is not the one of the template that is named, if one is.
-    pub template: Option<Result<Vec<String>, Unseen>>,
+    pub stored_genesis_hash: Option<Result<Hash, ObservationError>>,
+    /// How the chain's genesis differs from the expected template; `None` if nothing was compared.
+    pub template_differences: Option<Result<Vec<String>, ObservationError>>,
     /// The warning of a follower or gateway at these ports that republishes a private chain.
-    pub republishing: Option<String>,
-    /// What a member's or follower's own nodes report. `None` where the registry's status is read instead.
+    pub republishing_warning: Option<String>,
+    /// The health conditions that a consortium member's or follower's own nodes report. `None` if
+    /// the registry's status is read instead.
     pub own_conditions: Option<Vec<HealthCondition>>,
 }
 
 /// Why a fact is unknown.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{0:#}")]
-pub struct Unseen(Arc<anyhow::Error>);
+pub struct ObservationError(Arc<anyhow::Error>);
 
-impl Unseen {
+impl ObservationError {
     pub(super) fn new(error: impl Into<anyhow::Error>) -> Self {
         Self(Arc::new(error.into()))
     }
@@ -69,8 +70,8 @@ impl Unseen {
 
 /// The validators, and the size of their quorum.
 #[derive(Clone, Debug)]
-pub struct Members {
-    /// Votes that finalise a block.
+pub struct ValidatorSet {
+    /// The number of votes that finalise a block.
     pub quorum: usize,
     /// Keys of the validators.
     pub keys: Vec<axolotl_common::PublicKey>,
@@ -82,17 +83,17 @@ pub struct RegistryFacts {
     /// Address of the registry.
     pub url: String,
     /// Status that the registry returned.
-    pub status: Result<Box<StatusResponse>, Unseen>,
-    /// How far this machine's clock is ahead of the registry's, milliseconds.
-    pub ahead_ms: Option<i64>,
+    pub status: Result<Box<StatusResponse>, ObservationError>,
+    /// How far this machine's clock is ahead of the registry's. Negative if it is behind.
+    pub clock_ahead_ms: Option<i64>,
     /// Addresses to which the registry's name resolves, or the reason why it does not.
-    pub resolved: Result<Vec<IpAddr>, Unseen>,
+    pub resolved_addresses: Result<Vec<IpAddr>, ObservationError>,
     /// Whether the registry is given by a name, not by an address.
-    pub is_name: bool,
+    pub has_host_name: bool,
     /// Host names of nodes that this machine cannot resolve.
-    pub unresolved_nodes: Vec<String>,
+    pub unresolved_node_names: Vec<String>,
     /// Why other replicas in the list gave no status.
-    pub replica_faults: Vec<Unseen>,
+    pub other_replica_errors: Vec<ObservationError>,
 }
 
 /// Listeners on the node's ports.
@@ -111,7 +112,7 @@ pub struct PortFacts {
 pub enum Listener {
     /// The node.
     Node,
-    /// A gateway, at the port where clients look for JSON-RPC: this machine may have several nodes, or none.
+    /// A gateway on the JSON-RPC port. This machine may then have several nodes, or none.
     Gateway {
         /// Whether a node answers behind it.
         is_ready: bool,
@@ -120,12 +121,12 @@ pub enum Listener {
     Nobody,
     /// Another program.
     Other {
-        /// Behaviour of the program, for people.
+        /// A human-readable description of how the program responded.
         detail: String,
     },
 }
 
-/// The disk below a directory.
+/// Facts about a directory and the disk that holds it.
 #[derive(Clone, Debug)]
 pub struct DiskFacts {
     /// The directory.
@@ -133,9 +134,9 @@ pub struct DiskFacts {
     /// Whether it was named as a data directory.
     pub is_data_dir: bool,
     /// Free bytes, or the reason why they are unknown.
-    pub free_bytes: Result<u64, Unseen>,
+    pub free_bytes: Result<u64, ObservationError>,
     /// Whether this user may write to the directory.
-    pub writable: bool,
+    pub is_writable: bool,
 }
 
 /// Collects all facts.
@@ -144,22 +145,24 @@ pub struct DiskFacts {
 /// When the HTTP client cannot be set up, or the token of JSON-RPC cannot be read.
 pub async fn observe(
     args: &DoctorArgs,
-    asked: Option<&registry::RegistryClient>,
+    registry_client: Option<&registry::RegistryClient>,
     home: Option<&Path>,
 ) -> anyhow::Result<Observations> {
     let host = asked_at(args.bind_addr);
     let at = |port: u16| SocketAddr::new(host, port);
     let token = args.rpc_token.read()?;
     let client = client_of(Trust::Everybody, token.as_ref(), args.timeout)?;
-    let (registry, http, p2p, answer, template, republishing) = tokio::join!(
-        async { look_at_replicas(asked?, args.timeout).await },
+
+    let (registry, http, p2p, rpc_and_node, template_differences, republishing_warning) = tokio::join!(
+        async { observe_replicas(registry_client?, args.timeout).await },
         http_listener(format!("http://{}/livez", at(args.http_port)), args.timeout),
         tokio::time::timeout(args.timeout, TcpStream::connect(at(args.port))),
-        rpc_answer(client, at(args.rpc_port)),
-        template(args, asked),
-        republishing(args, host),
+        probe_rpc_port(client, at(args.rpc_port)),
+        compare_with_template(args, registry_client),
+        fetch_republishing_warning(args, host),
     );
-    let (rpc, node) = answer?;
+
+    let (rpc, node) = rpc_and_node?;
     let p2p = match p2p {
         Ok(Ok(_)) => Listener::Node,
         Ok(Err(_)) | Err(_) => Listener::Nobody,
@@ -173,16 +176,18 @@ pub async fn observe(
         },
         node,
         disk: disk(args.data_dir.as_deref(), home),
-        stored_genesis: args.data_dir.as_deref().and_then(stored_genesis),
-        template,
-        republishing,
+        stored_genesis_hash: args.data_dir.as_deref().and_then(stored_genesis_hash),
+        template_differences,
+        republishing_warning,
         own_conditions: None,
     })
 }
 
-/// Asks the running process, because `doctor` cannot see the flags that it was started with. A follower has its status at the
-/// HTTP port, and a gateway at that of JSON-RPC.
-async fn republishing(args: &DoctorArgs, host: IpAddr) -> Option<String> {
+/// Returns the warning of a follower or gateway that republishes a private chain.
+///
+/// Asks the running process, because `doctor` cannot see the flags that the process was started
+/// with. A follower serves its status on the HTTP port, and a gateway on the JSON-RPC port.
+async fn fetch_republishing_warning(args: &DoctorArgs, host: IpAddr) -> Option<String> {
     let token_file = args.registry.read_token_file.as_deref();
     let read_token = token_file.and_then(|file| read_plain_token(file).ok());
 
@@ -200,46 +205,52 @@ async fn republishing(args: &DoctorArgs, host: IpAddr) -> Option<String> {
     of_follower.or(of_gateway)
 }
 
-/// Returns who listens at the port of JSON-RPC, and what the node answers there.
-async fn rpc_answer(
+/// Returns what listens on the JSON-RPC port, and the status that a node reports there.
+async fn probe_rpc_port(
     client: reqwest::Client,
-    at: SocketAddr,
-) -> anyhow::Result<(Listener, Option<(NodeSelfStatus, Members)>)> {
+    address: SocketAddr,
+) -> anyhow::Result<(Listener, Option<(NodeSelfStatus, ValidatorSet)>)> {
     let probe = "/readyz";
-    let (url, answer) = ask_here(&client, at, probe).await;
+    let (url, answer) = ask_here(&client, address, probe).await;
     let node = JsonRpc::over(client, url.trim_end_matches(probe))?;
-    // First, because a call to a gateway without nodes outlasts the timeout of this answer.
-    let gateway = match answer {
-        Ok(answer) => gateway(answer).await,
+
+    // Read the probe's body first: a JSON-RPC call to a gateway without nodes takes so long that
+    // the probe would time out meanwhile.
+    let is_gateway_ready = match answer {
+        Ok(answer) => gateway_readiness(answer).await,
         Err(_) => None,
     };
-    let (listener, node) = node_answer(&node).await;
-    let listener = gateway.map_or(listener, |is_ready| Listener::Gateway { is_ready });
+
+    let (listener, node) = query_node(&node).await;
+    let listener = is_gateway_ready.map_or(listener, |is_ready| Listener::Gateway { is_ready });
     Ok((listener, node))
 }
 
-/// Returns whether a gateway reaches a node, if one answered the probe: a node's JSON-RPC port has no such path.
-async fn gateway(answer: reqwest::Response) -> Option<bool> {
+/// Returns whether the gateway that answered `/readyz` reaches a node, or `None` if the answer is
+/// not a gateway's. A node does not serve that path on its JSON-RPC port.
+async fn gateway_readiness(answer: reqwest::Response) -> Option<bool> {
     let is_ready = answer.status().is_success();
     let text = answer.text().await.ok()?;
     matches!(text.trim(), "ok" | "no node is available").then_some(is_ready)
 }
 
-/// Compares the registry's genesis with the template that is named.
-async fn template(
+/// Compares the registry's genesis with the expected template, and returns the differences.
+async fn compare_with_template(
     args: &DoctorArgs,
     registry: Option<&registry::RegistryClient>,
-) -> Option<Result<Vec<String>, Unseen>> {
+) -> Option<Result<Vec<String>, ObservationError>> {
     let file = args
         .genesis_template_file
         .as_ref()
         .filter(|file| !file.as_os_str().is_empty())?;
     let registry = registry?;
+
     let compare = async {
         // The Compose file of release c010081 mounts /dev/null where no template is named.
         if std::fs::metadata(file).is_ok_and(|found| found.len() == 0) {
             return Ok(Vec::new());
         }
+
         let template = axolotl_genesis::read_template(file)?;
         let get = async |path| registry.fetch(path).await;
         let summary = get("/genesis/summary").await;
@@ -247,47 +258,54 @@ async fn template(
             Ok(chain) => chain,
             Err(_) => read_served(&get("/genesis").await?.body)?,
         };
+
         let differences = template.differences(&chain);
         anyhow::Ok(differences.iter().map(ToString::to_string).collect())
     };
-    Some(compare.await.map_err(Unseen::new))
+    Some(compare.await.map_err(ObservationError::new))
 }
 
-/// Asks all replicas, since failover would hide a dead or mistyped one. Returns the facts of the first that gave a status.
-async fn look_at_replicas(
+/// Queries every replica of the registry, since failover would hide a dead replica or a mistyped
+/// URL. Returns the facts of the first replica that gave a status, with the errors of the others.
+async fn observe_replicas(
     registry: &registry::RegistryClient,
     timeout: Duration,
 ) -> Option<RegistryFacts> {
-    let looks = registry
+    let queries = registry
         .replicas()
-        .map(|replica| look_at_registry(replica, timeout));
-    let mut replicas = join_all(looks).await;
+        .map(|replica| observe_registry(replica, timeout));
+    let mut replicas = join_all(queries).await;
+
     replicas.sort_by_key(|replica| replica.status.is_err());
     let mut replicas = replicas.into_iter();
     let mut facts = replicas.next()?;
-    facts.replica_faults = replicas.filter_map(|other| other.status.err()).collect();
+    facts.other_replica_errors = replicas.filter_map(|other| other.status.err()).collect();
     Some(facts)
 }
 
-async fn look_at_registry(registry: registry::RegistryClient, timeout: Duration) -> RegistryFacts {
+async fn observe_registry(registry: registry::RegistryClient, timeout: Duration) -> RegistryFacts {
     let url = registry.urls().current();
     let host = url.reveal_parts().host_str().unwrap_or_default();
-    let bare = host.trim_matches(['[', ']']);
-    let is_name = bare.parse::<IpAddr>().is_err();
-    let resolved = resolve(bare, timeout).await;
-    let asked = SystemTime::now();
+    let bare_host = host.trim_matches(['[', ']']);
+    let has_host_name = bare_host.parse::<IpAddr>().is_err();
+    let resolved_addresses = resolve(bare_host, timeout).await;
+
+    let requested_at = SystemTime::now();
     let answer = registry.fetch("/status").await;
-    // The answer was written about half-way between request and response.
-    let half = asked.elapsed().unwrap_or_default() / 2;
-    let (status, ahead_ms) = match answer {
-        Err(error) => (Err(Unseen::new(error)), None),
+    // The registry read its clock about half-way between the request and the response.
+    let half_round_trip = requested_at.elapsed().unwrap_or_default() / 2;
+    let (status, clock_ahead_ms) = match answer {
+        Err(error) => (Err(ObservationError::new(error)), None),
         Ok(fetched) => {
-            let ahead = fetched.date.map(|date| ahead_ms(asked + half, date));
+            let ahead = fetched
+                .date
+                .map(|date| clock_offset_ms(requested_at + half_round_trip, date));
             let status = fetched.json().and_then(registry::read_status).map(Box::new);
-            (status.map_err(Unseen::new), ahead)
+            (status.map_err(ObservationError::new), ahead)
         }
     };
-    let mut unresolved_nodes = Vec::new();
+
+    let mut unresolved_node_names = Vec::new();
     if let Ok(status) = &status {
         let names: BTreeSet<&str> = status
             .nodes
@@ -297,49 +315,57 @@ async fn look_at_registry(registry: registry::RegistryClient, timeout: Duration)
             .collect();
         for name in names {
             if resolve(name, timeout).await.is_err() {
-                unresolved_nodes.push(name.to_owned());
+                unresolved_node_names.push(name.to_owned());
             }
         }
     }
+
     RegistryFacts {
         url: url.to_string(),
         status,
-        ahead_ms,
-        resolved,
-        is_name,
-        unresolved_nodes,
-        replica_faults: Vec::new(),
+        clock_ahead_ms,
+        resolved_addresses,
+        has_host_name,
+        unresolved_node_names,
+        other_replica_errors: Vec::new(),
     }
 }
 
-/// By how much `here` is ahead of `there`, which is given in whole seconds: anything within its second counts
-/// as equal.
-fn ahead_ms(here: SystemTime, there: SystemTime) -> i64 {
-    let until = there + Duration::from_secs(1);
+/// Returns how far the `local` time is ahead of the `remote` time. The remote time has only whole
+/// seconds, so any local time within that second counts as equal.
+fn clock_offset_ms(local: SystemTime, remote: SystemTime) -> i64 {
+    let end_of_second = remote + Duration::from_secs(1);
     let ms = |span: Duration| i64::try_from(span.as_millis()).unwrap_or(i64::MAX);
-    match (here.duration_since(until), there.duration_since(here)) {
+    match (
+        local.duration_since(end_of_second),
+        remote.duration_since(local),
+    ) {
         (Ok(ahead), _) => ms(ahead),
         (_, Ok(behind)) => -ms(behind),
         _ => 0,
     }
 }
 
-async fn resolve(host: &str, timeout: Duration) -> Result<Vec<IpAddr>, Unseen> {
+async fn resolve(host: &str, timeout: Duration) -> Result<Vec<IpAddr>, ObservationError> {
     let found = tokio::time::timeout(timeout, axolotl_service::dns::lookup(host)).await;
     let addresses: Vec<IpAddr> = match found {
         Err(_) => {
             let limit = humantime::format_duration(timeout);
-            return Err(Unseen::new(anyhow::anyhow!("no response within {limit}")));
+            return Err(ObservationError::new(anyhow::anyhow!(
+                "no response within {limit}"
+            )));
         }
-        Ok(Err(error)) => return Err(Unseen::new(error)),
+        Ok(Err(error)) => return Err(ObservationError::new(error)),
         Ok(Ok(addresses)) => addresses,
     };
+
     if addresses.is_empty() {
-        return Err(Unseen::new(anyhow::anyhow!("it has no address")));
+        return Err(ObservationError::new(anyhow::anyhow!("it has no address")));
     }
     Ok(addresses)
 }
 
+/// Returns what listens on the HTTP port, judging by its answer to the liveness probe at `url`.
 async fn http_listener(url: String, timeout: Duration) -> anyhow::Result<Listener> {
     let response = match axolotl_client::http::http_client(timeout)?
         .get(url)
@@ -353,6 +379,7 @@ async fn http_listener(url: String, timeout: Duration) -> anyhow::Result<Listene
             return Ok(Listener::Other { detail });
         }
     };
+
     let code = response.status();
     let body = response.text().await.unwrap_or_default();
     if code.is_success() && body.trim() == "ok" {
@@ -363,14 +390,16 @@ async fn http_listener(url: String, timeout: Duration) -> anyhow::Result<Listene
     })
 }
 
-async fn node_answer(node: &JsonRpc) -> (Listener, Option<(NodeSelfStatus, Members)>) {
+/// Asks for the node's status over JSON-RPC, and infers from the outcome what listens on the port.
+async fn query_node(node: &JsonRpc) -> (Listener, Option<(NodeSelfStatus, ValidatorSet)>) {
     match node.chain_id().await {
         Ok(_) => {}
         Err(RpcError::Unreachable { why, is_silent, .. }) => {
             // A port where nothing listens, or a program that does not speak HTTP.
-            let listener = match is_silent {
-                true => Listener::Nobody,
-                false => Listener::Other { detail: why },
+            let listener = if is_silent {
+                Listener::Nobody
+            } else {
+                Listener::Other { detail: why }
             };
             return (listener, None);
         }
@@ -379,9 +408,11 @@ async fn node_answer(node: &JsonRpc) -> (Listener, Option<(NodeSelfStatus, Membe
             return (Listener::Other { detail }, None);
         }
     }
+
     match nodes::view(node).await {
         Ok((status, Membership { quorum, validators })) => {
-            // Only this form has the conditions. Early releases refuse it.
+            // The status includes the health conditions only with the parameter `true`, which early
+            // releases refuse.
             let with_conditions = node.get("axolotl_status", json!([true])).await;
             let status = with_conditions.unwrap_or(status);
 
@@ -389,7 +420,10 @@ async fn node_answer(node: &JsonRpc) -> (Listener, Option<(NodeSelfStatus, Membe
                 .into_iter()
                 .map(|member| member.public_key)
                 .collect();
-            (Listener::Node, Some((status, Members { quorum, keys })))
+            (
+                Listener::Node,
+                Some((status, ValidatorSet { quorum, keys })),
+            )
         }
         Err(_) => {
             let detail = "a node of another kind: it knows no axolotl_status".to_owned();
@@ -398,35 +432,42 @@ async fn node_answer(node: &JsonRpc) -> (Listener, Option<(NodeSelfStatus, Membe
     }
 }
 
+/// Inspects the data directory, or else the chain's home, or else the current directory.
 pub(super) fn disk(data_dir: Option<&Path>, home: Option<&Path>) -> DiskFacts {
     let path = data_dir.or(home).unwrap_or(Path::new("."));
     let free_bytes = rustix::fs::statvfs(path)
         .map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize))
-        .map_err(|error| Unseen::new(std::io::Error::from(error)));
+        .map_err(|error| ObservationError::new(std::io::Error::from(error)));
     DiskFacts {
         path: std::path::absolute(path).unwrap_or_else(|_| path.to_owned()),
         is_data_dir: data_dir.is_some(),
         free_bytes,
-        writable: rustix::fs::access(path, rustix::fs::Access::WRITE_OK).is_ok(),
+        is_writable: rustix::fs::access(path, rustix::fs::Access::WRITE_OK).is_ok(),
     }
 }
 
-fn stored_genesis(data_dir: &Path) -> Option<Result<Hash, Unseen>> {
+/// Returns the hash of the genesis in a data directory, or `None` if the directory has no genesis.
+fn stored_genesis_hash(data_dir: &Path) -> Option<Result<Hash, ObservationError>> {
     let path = data_dir.join("genesis.json");
-    let written = || DataDir::genesis_hash_in(data_dir).map_err(Unseen::new);
+    let recorded_hash = || DataDir::genesis_hash_in(data_dir).map_err(ObservationError::new);
+
     if std::fs::metadata(&path).is_ok_and(|found| found.len() > MAX_GENESIS_BYTES) {
-        // The node compares the two when it reads the document, which takes minutes.
-        return written().transpose();
+        // Reading so large a document takes minutes, so trust the recorded hash. The node compares
+        // the two when it reads the document.
+        return recorded_hash().transpose();
     }
+
     match read_if_there(&path, MAX_GENESIS_BYTES) {
         // A node that joined a chain with a large genesis may have the hash only.
-        Ok(None) => written().transpose(),
+        Ok(None) => recorded_hash().transpose(),
         Ok(Some(text)) => Some(
             GenesisDocument::parse(&text)
                 .map(|document| document.hash())
-                .map_err(|error| Unseen::new(anyhow::anyhow!("{}: {error}", path.display()))),
+                .map_err(|error| {
+                    ObservationError::new(anyhow::anyhow!("{}: {error}", path.display()))
+                }),
         ),
-        Err(error) => Some(Err(Unseen::new(error))),
+        Err(error) => Some(Err(ObservationError::new(error))),
     }
 }
 
@@ -435,7 +476,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_clock_within_the_second_is_level() {
+    fn a_clock_within_the_same_second_has_no_offset() {
         let there = SystemTime::UNIX_EPOCH + Duration::from_secs(100);
         for (here_ms, expected) in [
             (100_000, 0),
@@ -445,7 +486,7 @@ mod tests {
             (97_000, -3_000),
         ] {
             let here = SystemTime::UNIX_EPOCH + Duration::from_millis(here_ms);
-            assert_eq!(ahead_ms(here, there), expected, "{here_ms}");
+            assert_eq!(clock_offset_ms(here, there), expected, "{here_ms}");
         }
     }
 }

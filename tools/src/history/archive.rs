@@ -1,7 +1,9 @@
 //! The blocks of an archive, by height.
 //!
-//! Packs and full bases have blocks with their receipts. Segments have none, so their blocks are executed again, on the state of the
-//! base below them, in a temporary directory.
+//! An archive holds *bases* (snapshots), *segments* (files of consecutive blocks above a base) and
+//! *packs* (old blocks that never expire). Packs and full bases store blocks with their receipts.
+//! Segments have no receipts, so their blocks are executed again in a temporary directory, on the
+//! state of the base below them.
 
 use std::{collections::VecDeque, env, path::PathBuf, sync::Arc};
 
@@ -16,45 +18,47 @@ use axolotl_common::{BlockRanges, Height, error_chain};
 use axolotl_ledger::ChainSpec;
 
 use super::{
-    scratch::Scratch,
+    scratch::ScratchDir,
     snapshot::{SnapshotBlocks, Stream},
 };
 
-/// Packs that stay in memory: a request may span two, and nodes are at different heights.
-const OPEN_PACKS: usize = 3;
+/// The number of packs that stay in memory. A request may span two packs, and nodes request
+/// different heights.
+const MAX_CACHED_PACKS: usize = 3;
 
 /// The blocks of one chain in an archive.
 pub(crate) struct ArchivedBlocks {
     archive: Arc<Archive>,
     spec: Arc<ChainSpec>,
-    line: TimelineAncestry,
+    ancestry: TimelineAncestry,
     /// The packs that are not known to be lost.
-    packs: Catalog,
-    /// The blocks in those.
-    packed: BlockRanges,
+    pack_catalog: Catalog,
+    /// The blocks in the packs of `pack_catalog`.
+    packed_blocks: BlockRanges,
     /// The packs that were read last, with their blocks.
-    open_packs: VecDeque<(Pack, Vec<UnverifiedBlock>)>,
-    /// Each base, the lowest first, with the segments that lead to the next one; and the blocks that these can still give.
+    cached_packs: VecDeque<(Pack, Vec<UnverifiedBlock>)>,
+    /// One route for each base, lowest first: the base and the segments that lead to the next base.
+    /// Each route is paired with the blocks that its segments can still provide.
     routes: Vec<(Route, BlockRanges)>,
-    /// The blocks of each base.
-    bases: Vec<SnapshotBlocks>,
-    /// The base that was read last. Only that one keeps blocks in memory.
-    open: Option<usize>,
+    /// The blocks of each base, in the order of `routes`.
+    base_blocks: Vec<SnapshotBlocks>,
+    /// The index of the base that was read last. Only this base keeps blocks in memory.
+    last_read_base: Option<usize>,
     replay: Option<Replay>,
-    /// Stands in for a temporary directory that cannot be written, as in a container.
+    /// Where to replay if the system's temporary directory cannot be written, as in a container.
     pub(crate) spare_dir: Option<PathBuf>,
 }
 
 /// The blocks above one base, executed again.
 struct Replay {
-    route: usize,
+    route_index: usize,
     chain: Chain,
-    /// Dropped after the chain.
-    dir: Scratch,
+    /// The directory of `chain`. It is declared last, so that it is deleted after the chain closes.
+    dir: ScratchDir,
 }
 
 impl ArchivedBlocks {
-    /// Returns the blocks of the chain on `line`. Reads nothing yet.
+    /// Returns the blocks of the chain with the timelines in `line`. Reads nothing yet.
     pub(crate) fn new(
         archive: Arc<Archive>,
         spec: Arc<ChainSpec>,
@@ -65,60 +69,66 @@ impl ArchivedBlocks {
             let blocks = BlockRanges::of(route.base.height().next(), route.end());
             (route, blocks)
         };
-        let mut listed = Self {
+        let mut history = Self {
             archive,
             spec,
-            line: line.clone(),
-            packs: Catalog {
+            ancestry: line.clone(),
+            pack_catalog: Catalog {
                 packs: catalog.packs.clone(),
                 ..Catalog::default()
             },
-            packed: catalog.packed(line),
-            open_packs: VecDeque::new(),
+            packed_blocks: catalog.packed(line),
+            cached_packs: VecDeque::new(),
             routes: catalog.stages(line).into_iter().map(with_blocks).collect(),
-            bases: Vec::new(),
-            open: None,
+            base_blocks: Vec::new(),
+            last_read_base: None,
             replay: None,
             spare_dir: None,
         };
-        let bases = listed.routes.iter().map(|(route, _)| &route.base);
-        listed.bases = bases
-            .map(|base| listed.blocks_of(base, base.blocks()))
+
+        history.base_blocks = history
+            .routes
+            .iter()
+            .map(|(route, _)| &route.base)
+            .map(|base| history.blocks_of(base, base.blocks()))
             .collect();
-        listed
+        history
     }
 
+    /// Reads a block from a pack. An unreadable pack is forgotten, and another one is tried.
     fn read_packed(&mut self, height: Height) -> Option<UnverifiedBlock> {
-        while self.packed.contains(height) {
+        while self.packed_blocks.contains(height) {
             let has_block = |pack: &Pack| {
                 (pack.0.first..=pack.0.last).contains(&height)
-                    && pack.0.timeline == self.line.at(height).into()
+                    && pack.0.timeline == self.ancestry.at(height).into()
             };
-            if let Some((pack, blocks)) = self.open_packs.iter().find(|(pack, _)| has_block(pack)) {
+            if let Some((pack, blocks)) = self.cached_packs.iter().find(|(pack, _)| has_block(pack))
+            {
                 return blocks
                     .get(usize::try_from(height.0 - pack.0.first.0).ok()?)
                     .cloned();
             }
-            let pack = self.packs.packs.iter().copied().find(has_block)?;
-            self.open_packs.truncate(OPEN_PACKS - 1);
+
+            let pack = self.pack_catalog.packs.iter().copied().find(has_block)?;
+            self.cached_packs.truncate(MAX_CACHED_PACKS - 1);
             match read_pack(&self.archive, &pack) {
-                Ok(blocks) => self.open_packs.push_front((pack, blocks)),
+                Ok(blocks) => self.cached_packs.push_front((pack, blocks)),
                 Err(error) => {
                     output::note(&format!("warning: cannot read old blocks: {error}"));
-                    self.packs.remove(&pack.name());
-                    self.packed = self.packs.packed(&self.line);
+                    self.pack_catalog.remove(&pack.name());
+                    self.packed_blocks = self.pack_catalog.packed(&self.ancestry);
                 }
             }
         }
         None
     }
 
+    /// Returns a reader of a base's blocks, which has not opened the base yet.
     fn blocks_of(&self, base: &Base, holds: BlockRanges) -> SnapshotBlocks {
-        let (archive, spec, base) = (
-            Arc::clone(&self.archive),
-            Arc::clone(&self.spec),
-            base.clone(),
-        );
+        let archive = Arc::clone(&self.archive);
+        let spec = Arc::clone(&self.spec);
+        let base = base.clone();
+
         let stream: Stream = Arc::new(move |take| {
             Ok(archive.read_base(&base, |file| read_snapshot_blocks(&spec, file, take))??)
         });
@@ -126,54 +136,77 @@ impl ArchivedBlocks {
     }
 
     fn read_base(&mut self, height: Height) -> Option<UnverifiedBlock> {
-        // The open one, or else the lowest, which has the fewest blocks to pass over.
-        let mut order = self.open.into_iter().chain(0..self.bases.len());
-        let index = order.find(|index| self.bases[*index].holds().contains(height))?;
-        if let Some(last) = self.open.replace(index).filter(|last| *last != index) {
-            self.bases[last] = self.blocks_of(&self.routes[last].0.base, self.bases[last].holds());
+        // Prefer the base that was read last, and then the lowest, which has the fewest blocks to
+        // skip.
+        let mut order = self
+            .last_read_base
+            .into_iter()
+            .chain(0..self.base_blocks.len());
+        let index = order.find(|index| self.base_blocks[*index].holds().contains(height))?;
+
+        // Replace the previous base's reader, to free the blocks that it keeps in memory.
+        if let Some(last) = self
+            .last_read_base
+            .replace(index)
+            .filter(|last| *last != index)
+        {
+            self.base_blocks[last] =
+                self.blocks_of(&self.routes[last].0.base, self.base_blocks[last].holds());
         }
-        self.bases[index]
+
+        // After a failed read the base stops listing this height, so the retry picks another base.
+        self.base_blocks[index]
             .read(height)
             .or_else(|| self.read_base(height))
     }
 
+    /// Executes the segments of route `index` until `height` is reached, and returns that block.
     fn execute(&mut self, index: usize, height: Height) -> anyhow::Result<UnverifiedBlock> {
         let route = &self.routes[index].0;
-        let replay = match self.replay.take().filter(|replay| replay.route == index) {
+        let replay = match self
+            .replay
+            .take()
+            .filter(|replay| replay.route_index == index)
+        {
             Some(replay) => replay,
-            None => self.import(index)?,
+            None => self.start_replay(index)?,
         };
         let Replay { chain, dir, .. } = self.replay.insert(replay);
-        let done = chain.head().height();
-        if done < height {
+
+        let executed_height = chain.head().height();
+        if executed_height < height {
             let legs = route
                 .legs
                 .iter()
-                .filter(|(segment, last)| *last > done && segment.first <= height);
-            let rest = Route {
+                .filter(|(segment, last)| *last > executed_height && segment.first <= height);
+            let remaining_route = Route {
                 base: route.base.clone(),
                 legs: legs.copied().collect(),
             };
-            for blocks in self.archive.blocks(&rest) {
-                // Validators may share this disk.
+
+            for blocks in self.archive.blocks(&remaining_route) {
+                // Stop before the disk is full, because validators may share it.
                 check_space(dir.path())?;
                 let mut blocks = blocks?;
-                blocks.retain(|block| block.proof.height() > done);
+                blocks.retain(|block| block.proof.height() > executed_height);
                 chain.importer().replay(&blocks)?;
             }
         }
+
         UnverifiedBlock::read(chain, height)?.context("the segments end too early")
     }
 
-    fn import(&self, route: usize) -> anyhow::Result<Replay> {
+    /// Imports the state of a route's base into a new chain in a temporary directory.
+    fn start_replay(&self, route_index: usize) -> anyhow::Result<Replay> {
         let in_spare = |error| {
             self.spare_dir
                 .as_deref()
-                .map_or(Err(error), Scratch::new_in)
+                .map_or(Err(error), ScratchDir::new_in)
         };
-        let dir = Scratch::new_in(&env::temp_dir()).or_else(in_spare);
+        let dir = ScratchDir::new_in(&env::temp_dir()).or_else(in_spare);
         let dir = dir.context("cannot create a temporary directory; set TMPDIR to one with room for the chain's state")?;
         check_space(dir.path())?;
+
         let no_accounts = GenesisState::File(dir.path().join("none"));
         let chain = Chain::open(
             dir.path(),
@@ -183,25 +216,32 @@ impl ArchivedBlocks {
             &mut |_| {},
         )?;
         self.archive
-            .read_base(&self.routes[route].0.base, |file| {
+            .read_base(&self.routes[route_index].0.base, |file| {
                 chain.snapshots().import_state(file)
             })??;
-        Ok(Replay { route, chain, dir })
+        Ok(Replay {
+            route_index,
+            chain,
+            dir,
+        })
     }
 }
 
 impl StoredHistory for ArchivedBlocks {
     fn holds(&self) -> BlockRanges {
         let of_segments = self.routes.iter().map(|(_, blocks)| blocks.clone());
-        let of_bases = self.bases.iter().map(StoredHistory::holds);
-        let parts = of_bases.chain(of_segments).chain([self.packed.clone()]);
-        parts.collect()
+        let of_bases = self.base_blocks.iter().map(StoredHistory::holds);
+        of_bases
+            .chain(of_segments)
+            .chain([self.packed_blocks.clone()])
+            .collect()
     }
 
     fn read(&mut self, height: Height) -> Option<UnverifiedBlock> {
         if let Some(found) = self.read_packed(height).or_else(|| self.read_base(height)) {
             return Some(found);
         }
+
         let index = self
             .routes
             .iter()
@@ -212,8 +252,11 @@ impl StoredHistory for ArchivedBlocks {
                 error_chain(error.as_ref())
             ));
         });
+
+        // After a failure, stop offering the blocks of this route's segments.
         if executed.is_err() {
-            (self.routes[index].1, self.replay) = (BlockRanges::default(), None);
+            self.routes[index].1 = BlockRanges::default();
+            self.replay = None;
         }
         executed.ok()
     }

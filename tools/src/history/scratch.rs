@@ -1,4 +1,7 @@
-//! The temporary directory of a replay. It holds a whole state, so each killed process would bring the disk nearer to full.
+//! The temporary directory of a replay.
+//!
+//! Each directory holds a whole state, so those that killed processes leave behind must be deleted,
+//! or they would fill the disk.
 
 use std::{
     fs::{self, DirEntry, File},
@@ -13,18 +16,20 @@ use tempfile::TempDir;
 const PREFIX: &str = "axolotl-replay-";
 
 /// A directory that is locked while it is in use, and deleted when dropped.
-pub(super) struct Scratch {
+pub(super) struct ScratchDir {
     dir: TempDir,
     _lock: File,
 }
 
-impl Scratch {
-    /// Creates one in `parent`, after deleting those that this user's killed processes left there.
+impl ScratchDir {
+    /// Creates a directory in `parent`, after deleting any that this user's killed processes left
+    /// there.
     pub(super) fn new_in(parent: &Path) -> io::Result<Self> {
         for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
-            // What cannot be deleted costs only space.
+            // Ignore errors: a directory that cannot be deleted only wastes space.
             let _ = remove_if_orphaned(&entry);
         }
+
         let dir = tempfile::Builder::new().prefix(PREFIX).tempdir_in(parent)?;
         let lock = File::open(&dir)?;
         lock.lock()?;
@@ -40,10 +45,15 @@ fn remove_if_orphaned(entry: &DirEntry) -> io::Result<()> {
     if !entry.file_name().to_string_lossy().starts_with(PREFIX) {
         return Ok(());
     }
-    let (path, found) = (entry.path(), entry.metadata()?);
-    let is_own = found.is_dir() && found.uid() == geteuid().as_raw();
-    // An empty one may be about to be locked.
+
+    let path = entry.path();
+    let metadata = entry.metadata()?;
+    let is_own = metadata.is_dir() && metadata.uid() == geteuid().as_raw();
+
+    // Leave an empty directory alone: another process may have just created it, and be about to
+    // lock it.
     if is_own && fs::read_dir(&path)?.next().is_some() {
+        // Locking fails while the process that uses the directory is alive.
         File::open(&path)?.try_lock()?;
         fs::remove_dir_all(path)?;
     }
@@ -57,7 +67,7 @@ mod tests {
     #[test]
     fn a_new_directory_deletes_only_those_of_killed_processes() {
         let parent = tempfile::tempdir().unwrap();
-        let running = Scratch::new_in(parent.path()).unwrap();
+        let running = ScratchDir::new_in(parent.path()).unwrap();
         let [killed, unrelated, link] =
             ["axolotl-replay-1", "other", "axolotl-replay-2"].map(|name| parent.path().join(name));
         std::os::unix::fs::symlink(&unrelated, &link).unwrap();
@@ -65,7 +75,7 @@ mod tests {
             fs::create_dir_all(dir.join("blocks")).unwrap();
         }
 
-        Scratch::new_in(parent.path()).unwrap();
+        ScratchDir::new_in(parent.path()).unwrap();
         let kept =
             [running.path(), &killed, &unrelated, &link].map(|dir| dir.join("blocks").exists());
         assert_eq!(kept, [true, false, true, true]);

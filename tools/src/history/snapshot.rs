@@ -1,4 +1,7 @@
-//! The blocks of a snapshot, by height. A snapshot is a stream from its newest block down, which is also the order of backfill.
+//! The blocks of a snapshot, by height.
+//!
+//! A snapshot is a stream that runs from its newest block down. Nodes backfill their missing blocks
+//! in the same order.
 
 use std::{
     collections::BTreeMap,
@@ -19,10 +22,12 @@ use tokio::runtime::Handle;
 
 use super::size_of_block;
 
-/// Bytes of the blocks that stay in memory after they were read: several of the chunks that a node fetches from the bottom up.
-const WINDOW_BYTES: usize = 48 << 20;
+/// The size limit of the blocks that stay in memory after they were read. A node fetches each chunk
+/// of blocks from the bottom up, against the stream's order, so the window holds several chunks.
+const MAX_WINDOW_BYTES: usize = 48 << 20;
 
-/// Reads a snapshot from its start, and hands its blocks to a function until that returns `false`.
+/// Reads a snapshot from its start, and passes batches of its blocks to a callback until the
+/// callback returns `false`.
 pub(crate) type Stream =
     Arc<dyn Fn(&mut dyn FnMut(Vec<UnverifiedBlock>) -> bool) -> anyhow::Result<()> + Send + Sync>;
 
@@ -31,63 +36,75 @@ pub(crate) fn file_stream(path: PathBuf, spec: Arc<ChainSpec>) -> Stream {
     Arc::new(move |take| Ok(read_snapshot_blocks(&spec, &mut File::open(&path)?, take)?))
 }
 
-/// See the [module](self).
+/// Reads a snapshot's blocks by height, through a window that slides down the stream.
 pub(crate) struct SnapshotBlocks {
     stream: Stream,
-    holds: BlockRanges,
-    /// The runs of the stream under way.
-    runs: Option<Receiver<Vec<UnverifiedBlock>>>,
+    available_blocks: BlockRanges,
+    /// Receives the batches of the current pass over the stream.
+    batches: Option<Receiver<Vec<UnverifiedBlock>>>,
+    /// The blocks that were read last.
     window: BTreeMap<Height, UnverifiedBlock>,
-    bytes: usize,
+    window_bytes: usize,
 }
 
 impl SnapshotBlocks {
-    /// Returns the blocks of a stream, which is opened when the first one is asked for.
+    /// Returns the blocks of a stream, which is opened when the first block is requested.
     pub(crate) fn new(stream: Stream, holds: BlockRanges) -> Self {
         Self {
             stream,
-            holds,
-            runs: None,
+            available_blocks: holds,
+            batches: None,
             window: BTreeMap::new(),
-            bytes: 0,
+            window_bytes: 0,
         }
     }
 
+    /// Starts a new pass over the stream, from its newest block.
     fn restart(&mut self) {
-        let (sender, runs) = sync_channel(1);
-        let (stream, runtime) = (Arc::clone(&self.stream), Handle::current());
-        // The thread ends when nobody takes its blocks any more.
+        let (sender, batches) = sync_channel(1);
+        let stream = Arc::clone(&self.stream);
+        let runtime = Handle::current();
+
+        // The thread ends when the receiver is dropped.
         thread::spawn(move || {
             let _entered = runtime.enter();
-            if let Err(error) = stream(&mut |run| sender.send(run).is_ok()) {
+            if let Err(error) = stream(&mut |batch| sender.send(batch).is_ok()) {
                 output::note(&format!(
                     "warning: cannot read old blocks: {}",
                     error_chain(error.as_ref())
                 ));
             }
         });
-        (self.runs, self.window, self.bytes) = (Some(runs), BTreeMap::new(), 0);
+
+        self.batches = Some(batches);
+        self.window = BTreeMap::new();
+        self.window_bytes = 0;
     }
 
-    /// Reads on until the window has a block, or the stream ends.
-    fn reach(&mut self, height: Height) {
+    /// Reads from the stream until the window reaches down to `height`, or the stream ends.
+    fn read_down_to(&mut self, height: Height) {
         while self
             .window
             .first_key_value()
             .is_none_or(|(lowest, _)| *lowest > height)
-            && let Some(run) = self.runs.as_ref().and_then(|runs| runs.recv().ok())
+            && let Some(batch) = self
+                .batches
+                .as_ref()
+                .and_then(|batches| batches.recv().ok())
         {
-            for block in run {
-                self.bytes += size_of_block(&block);
+            for block in batch {
+                self.window_bytes += size_of_block(&block);
                 self.window.insert(block.proof.height(), block);
             }
-            while self.bytes > WINDOW_BYTES
+
+            // Evict the highest blocks, but never the requested block or any below it.
+            while self.window_bytes > MAX_WINDOW_BYTES
                 && let Some(highest) = self
                     .window
                     .last_entry()
                     .filter(|entry| *entry.key() > height)
             {
-                self.bytes -= size_of_block(&highest.remove());
+                self.window_bytes -= size_of_block(&highest.remove());
             }
         }
     }
@@ -95,27 +112,34 @@ impl SnapshotBlocks {
 
 impl StoredHistory for SnapshotBlocks {
     fn holds(&self) -> BlockRanges {
-        self.holds.clone()
+        self.available_blocks.clone()
     }
 
     fn read(&mut self, height: Height) -> Option<UnverifiedBlock> {
-        self.holds.range_containing(height)?;
-        if self
+        self.available_blocks.range_containing(height)?;
+
+        // The stream runs only downwards, so a block above the window needs a new pass.
+        let is_above_window = self
             .window
             .last_key_value()
-            .is_none_or(|(highest, _)| *highest < height)
-        {
+            .is_none_or(|(highest, _)| *highest < height);
+        if is_above_window {
             self.restart();
         }
-        self.reach(height);
-        // A connection may have timed out while nobody asked.
+        self.read_down_to(height);
+
+        // Try once more: the stream's connection may have timed out while no block was requested.
         if !self.window.contains_key(&height) {
             self.restart();
-            self.reach(height);
+            self.read_down_to(height);
         }
+
+        // A stream that cannot reach this block cannot reach any lower one, so stop offering them.
         let found = self.window.get(&height).cloned();
         if found.is_none() {
-            self.holds = self.holds.without(&BlockRanges::of(Height(0), height));
+            self.available_blocks = self
+                .available_blocks
+                .without(&BlockRanges::of(Height(0), height));
         }
         found
     }

@@ -1,13 +1,13 @@
-//! Finds chains of containers.
+//! Finds chains that run in Docker containers.
 
 pub(crate) mod client;
 pub(crate) mod running;
 
 use axolotl_settings::{Role, Sources};
 
-/// Label with the network of a container or volume.
+/// The Docker label that names the network to which a container or volume belongs.
 pub(crate) const NETWORK: &str = "org.axolotl.network";
-/// The network without `DOCKER_NETWORK`.
+/// The network that is used if `DOCKER_NETWORK` is not set.
 pub(crate) const DEFAULT_NETWORK: &str = "axolotl_blockchain";
 
 /// Returns the network that the settings name.

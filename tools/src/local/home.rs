@@ -1,8 +1,8 @@
 //! The home of a local chain: its canonical path, its lock and its description.
 //!
 //! ```text
-//! <home>/home.json     what `up` was asked for; marks the directory as one that `down --wipe` may empty
-//!        home.lock     held while a start or stop is under way, with what it is
+//! <home>/home.json     the options of `up`; also marks a directory that `down --wipe` may empty
+//!        home.lock     locked during a start or stop; names the operation and its process
 //!        config.*      path and copy of the settings file
 //!        registry/     store, authority key and tokens
 //!        gateway/      pinned genesis hash and node list
@@ -33,23 +33,23 @@ use serde::{Deserialize, Serialize};
 
 use super::site::REMEMBERED;
 
-/// Longest text about the holder of the lock.
-const HOLDER_BYTES: u64 = 64;
-/// With less free space a disk counts as full: the registry starts no node on it.
-const FULL_BYTES: u64 = 32 << 20;
+/// The most that is read from the lock file, which describes the holder of the lock.
+const MAX_LOCK_HOLDER_BYTES: u64 = 64;
+/// A disk with less free space counts as full, because the registry starts no node on it.
+const MIN_FREE_DISK_BYTES: u64 = 32 << 20;
 /// Directory in which a restart from a snapshot is prepared.
 pub(crate) const STAGING: &str = "from-snapshot";
 /// Directory that keeps what a restore has replaced.
 pub(crate) const SUPERSEDED: &str = "superseded";
-/// Directory in a site for what a restore needs only while it runs.
+/// Directory for the temporary files of a restore.
 pub(crate) const WORK: &str = "restoring";
 /// Directory of a site with the restored settings.
 pub(crate) const RESTORED: &str = "restored";
-/// The template of a chain of processes, from its start until the registry has the genesis.
+/// The genesis template of a chain of processes, kept until the registry has formed the genesis.
 pub(crate) const FORMING_TEMPLATE: &str = "genesis.forming";
-/// A template that was read from a pipe.
+/// A genesis template that was read from a pipe.
 pub(crate) const PIPED_TEMPLATE: &str = "genesis.piped";
-/// The mark of a home that the first release's start script made.
+/// The file that marks a home created by the first release's start script.
 const LEGACY_MARK: &str = "axolotl-home";
 
 /// A directory with everything that a local chain keeps.
@@ -61,7 +61,7 @@ pub(crate) struct Home {
 /// What a chain was started with.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Description {
-    /// Validators of the genesis, or of a restart from a snapshot.
+    /// The number of validators in the genesis, or after a restart from a snapshot.
     pub(crate) nodes: usize,
     /// The last `--spares`, which applies unless `SPARE_NODES` is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -70,7 +70,7 @@ pub(crate) struct Description {
     pub(crate) registry_port: u16,
     /// Port on which clients find the chain.
     pub(crate) port: u16,
-    /// Whether the chain goes on without the command that started it.
+    /// Whether the chain keeps running after the command that started it exits.
     pub(crate) detached: bool,
 }
 
@@ -79,37 +79,39 @@ pub(crate) struct Description {
 pub(crate) struct Lock(File);
 
 impl Lock {
-    /// Withdraws what the holder announced, after it failed to do it.
+    /// Empties the lock file after a failed start or stop, so that the file does not name an
+    /// operation that did not happen.
     pub(crate) fn withdraw(&self) {
-        // The holder is already reporting an error.
+        // Ignore a failure: the caller is already reporting an error.
         let _ = self.0.set_len(0);
     }
 }
 
-/// Returns a path without links, dots and doubled slashes, so that two spellings of one directory are equal. Parts of it
-/// need not exist.
+/// Returns `path` without links, dots and doubled slashes, so that two spellings of one directory
+/// are equal. Unlike with `fs::canonicalize`, the path need not exist.
 fn canonical(path: &Path) -> io::Result<PathBuf> {
-    let mut found = PathBuf::new();
-    for part in std::path::absolute(path)?.components() {
-        match part {
-            Component::ParentDir => drop(found.pop()),
-            part => found.push(part),
+    let mut resolved = PathBuf::new();
+    for component in std::path::absolute(path)?.components() {
+        match component {
+            Component::ParentDir => drop(resolved.pop()),
+            component => resolved.push(component),
         }
-        if let Ok(real) = fs::canonicalize(&found) {
-            found = real;
+        if let Ok(real_path) = fs::canonicalize(&resolved) {
+            resolved = real_path;
         }
     }
-    Ok(found)
+    Ok(resolved)
 }
 
-/// Returns a text as one word of a shell command.
+/// Returns `text` as one argument of a shell command, quoted if necessary.
 pub(crate) fn quoted(text: &str) -> String {
-    match text
+    let is_shell_safe = text
         .chars()
-        .all(|c| c.is_alphanumeric() || "/._-".contains(c))
-    {
-        true => text.to_owned(),
-        false => format!("'{}'", text.replace('\'', r"'\''")),
+        .all(|c| c.is_alphanumeric() || "/._-".contains(c));
+    if is_shell_safe {
+        text.to_owned()
+    } else {
+        format!("'{}'", text.replace('\'', r"'\''"))
     }
 }
 
@@ -126,7 +128,7 @@ fn write_error(path: &Path, error: &io::Error) -> anyhow::Error {
 }
 
 impl Home {
-    /// Returns the home in `path`; without one, the user's.
+    /// Returns the home in `path`, or by default in `~/.axolotl/chain`.
     ///
     /// # Errors
     /// When the path cannot be a home, or the user has no home directory.
@@ -141,10 +143,13 @@ impl Home {
                 home.join(".axolotl/chain")
             }
         };
+
         let shown = path.display().to_string();
         let path = canonical(&path).with_context(|| shown.clone())?;
+
+        let is_root = path.parent().is_none();
         ensure!(
-            path.parent().is_some() && (path.is_dir() || !path.exists()),
+            !is_root && (path.is_dir() || !path.exists()),
             Usage(format!(
                 "AXOLOTL_HOME={shown}: cannot be the home of a chain; choose a dedicated directory"
             ))
@@ -158,11 +163,11 @@ impl Home {
         Some(Self { path }).filter(|home| data_dir.ends_with("registry") && home.is_marked())
     }
 
-    /// Whether the home's disk is full.
+    /// Returns whether the home's disk is full.
     pub(crate) fn is_full(&self) -> bool {
         // Some file systems report no size at all.
         statvfs(self.path()).is_ok_and(|disk| {
-            disk.f_blocks > 0 && disk.f_bavail.saturating_mul(disk.f_frsize) < FULL_BYTES
+            disk.f_blocks > 0 && disk.f_bavail.saturating_mul(disk.f_frsize) < MIN_FREE_DISK_BYTES
         })
     }
 
@@ -174,23 +179,25 @@ impl Home {
         self.path.join(name)
     }
 
-    /// Returns the description of the chain; `None` where there is none that can be read: what runs, and how many
-    /// validators there are, is then read from processes and files.
+    /// Returns the description of the chain, or `None` if it is missing or unreadable. Callers then
+    /// learn from processes and files what runs, and how many validators there are.
     pub(crate) fn description(&self) -> Option<Description> {
         serde_json::from_slice(&fs::read(self.join("home.json")).ok()?).ok()
     }
 
     /// Returns the number of validators that the chain was created with.
     pub(crate) fn validators(&self) -> Option<usize> {
-        let described = self.description().map(|known| known.nodes);
-        described.or_else(|| Some(self.genesis()?.axolotl().validators.len()))
+        self.description()
+            .map(|description| description.nodes)
+            .or_else(|| Some(self.genesis()?.axolotl().validators.len()))
     }
 
-    /// Refuses another user's chain: its owner could not read the files that this start writes, such as the transaction journal.
+    /// Refuses to start another user's chain, because that user could not read the files that this
+    /// start writes, such as the transaction journal.
     pub(crate) fn check_owner(&self) -> anyhow::Result<()> {
-        let owner =
+        let metadata =
             fs::metadata(self.join("registry")).or_else(|_| fs::metadata(self.join("nodes")));
-        match owner.map(|directory| directory.uid()) {
+        match metadata.map(|directory| directory.uid()) {
             Ok(owner) if owner != geteuid().as_raw() => bail!(
                 "the chain in {0} belongs to another user; run this as that user (sudo -u '#{owner}' axolotl up --home {0}), or \
                  take it over with chown -R",
@@ -200,19 +207,19 @@ impl Home {
         }
     }
 
-    /// Whether a chain was started here.
+    /// Returns whether a file or directory shows that a chain was started here.
     pub(crate) fn is_marked(&self) -> bool {
         ["home.json", LEGACY_MARK, STAGING, RESTORED]
             .iter()
             .any(|name| self.join(name).exists())
     }
 
-    /// Whether the last command that took the lock was a stop.
+    /// Returns whether the last command that took the lock was a stop.
     pub(crate) fn is_stopped(&self) -> bool {
-        fs::read_to_string(self.join("home.lock")).is_ok_and(|held| held.starts_with("stop"))
+        fs::read_to_string(self.join("home.lock")).is_ok_and(|holder| holder.starts_with("stop"))
     }
 
-    /// Whether the registry has its store.
+    /// Returns whether the registry has its store.
     pub(crate) fn has_store(&self) -> bool {
         self.join("registry/store").exists()
     }
@@ -231,19 +238,20 @@ impl Home {
         labels
     }
 
-    /// Returns the path as one word of a shell command.
+    /// Returns the path as one argument of a shell command.
     pub(crate) fn quoted(&self) -> String {
         quoted(&self.path.display().to_string())
     }
 
-    /// Takes the lock if it is free, without announcing anything.
+    /// Takes the lock if it is free, without writing an operation to the lock file.
     pub(crate) fn try_lock(&self) -> Option<Lock> {
         let file = File::open(self.join("home.lock")).ok()?;
         flock(&file, FlockOperation::NonBlockingLockExclusive).ok()?;
         Some(Lock(file))
     }
 
-    /// Returns the chain's genesis as its nodes keep it, or without its accounts where they are many.
+    /// Returns the chain's genesis as its nodes keep it. For a genesis with many accounts, returns
+    /// the registry's summary, which omits the accounts.
     pub(crate) fn genesis(&self) -> Option<GenesisDocument> {
         let nodes = fs::read_dir(self.join("nodes")).ok()?.flatten();
         let copies = nodes.map(|node| node.path().join("data/genesis.json"));
@@ -257,38 +265,39 @@ impl Home {
     /// When the file cannot be written.
     pub(crate) fn describe(&self, description: &Description) -> anyhow::Result<()> {
         let path = self.join("home.json");
-        let new = self.join("home.json.new");
-        fs::write(&new, serde_json::to_vec_pretty(description)?)
-            .and_then(|()| fs::rename(&new, &path))
+        let temporary_path = self.join("home.json.new");
+        fs::write(&temporary_path, serde_json::to_vec_pretty(description)?)
+            .and_then(|()| fs::rename(&temporary_path, &path))
             .map_err(|error| {
-                // It may never have been created.
-                let _ = fs::remove_file(&new);
+                // The temporary file may never have been created.
+                let _ = fs::remove_file(&temporary_path);
                 write_error(&path, &error)
             })
     }
 
-    /// Takes the lock for `doing`, `start` or `stop`. Waits while another run has it. A stop makes no home: it gets no
-    /// lock where there is none.
+    /// Takes the lock for `operation`, which is `start` or `stop`, and waits if another command
+    /// holds it. Only a start creates the home; a stop gets `None` if the home does not exist.
     ///
     /// # Errors
     /// When the directory cannot be made or the file cannot be written.
-    pub(crate) fn lock(&self, doing: &str) -> anyhow::Result<Option<Lock>> {
+    pub(crate) fn lock(&self, operation: &str) -> anyhow::Result<Option<Lock>> {
         let path = self.join("home.lock");
         loop {
-            if doing == "start" {
-                let made = fs::DirBuilder::new()
+            if operation == "start" {
+                fs::DirBuilder::new()
                     .recursive(true)
                     .mode(0o755)
-                    .create(&self.path);
-                made.with_context(|| {
-                    format!(
-                        "AXOLOTL_HOME={}: cannot be created; choose another directory",
-                        self.path.display()
-                    )
-                })?;
+                    .create(&self.path)
+                    .with_context(|| {
+                        format!(
+                            "AXOLOTL_HOME={}: cannot be created; choose another directory",
+                            self.path.display()
+                        )
+                    })?;
             } else if !self.path.exists() {
                 return Ok(None);
             }
+
             let opened = File::options()
                 .create(true)
                 .truncate(false)
@@ -301,9 +310,12 @@ impl Home {
                 Err(error) => return Err(write_error(&path, &error)),
                 Ok(file) => file,
             };
+
             if flock(&file, FlockOperation::NonBlockingLockExclusive).is_err() {
                 let mut holder = String::new();
-                let _ = (&file).take(HOLDER_BYTES).read_to_string(&mut holder);
+                let _ = (&file)
+                    .take(MAX_LOCK_HOLDER_BYTES)
+                    .read_to_string(&mut holder);
                 output::note(&format!(
                     "Another run for {} is in progress ({}); waiting for it to finish.",
                     self.path.display(),
@@ -311,29 +323,37 @@ impl Home {
                 ));
                 flock(&file, FlockOperation::LockExclusive).context("waiting for the lock")?;
             }
-            // The lock of a home that was wiped meanwhile is nobody's: that of the new home counts.
-            let is_same = |there: fs::Metadata| {
-                file.metadata()
-                    .is_ok_and(|own| own.ino() == there.ino() && own.dev() == there.dev())
+
+            // If the home was wiped meanwhile, the locked file is deleted and excludes nobody. Try
+            // again with the lock file of the new home.
+            let is_locked_file = |at_path: fs::Metadata| {
+                file.metadata().is_ok_and(|locked| {
+                    locked.ino() == at_path.ino() && locked.dev() == at_path.dev()
+                })
             };
-            if fs::metadata(&path).is_ok_and(is_same) {
-                if let Ok(owner) = fs::metadata(self.join("registry")) {
-                    // A stop by root must not lock the owner out. Other users cannot give files away.
-                    let _ = fchown(&file, Some(owner.uid()), Some(owner.gid()));
-                }
-                file.set_len(0)?;
-                file.rewind()?;
-                writeln!(file, "{doing}, process {}", std::process::id())
-                    .map_err(|error| write_error(&path, &error))?;
-                return Ok(Some(Lock(file)));
+            if !fs::metadata(&path).is_ok_and(is_locked_file) {
+                continue;
             }
+
+            // A stop by root must not lock the chain's owner out. For other users this call fails,
+            // because they cannot give files away.
+            if let Ok(registry_dir) = fs::metadata(self.join("registry")) {
+                let _ = fchown(&file, Some(registry_dir.uid()), Some(registry_dir.gid()));
+            }
+
+            file.set_len(0)?;
+            file.rewind()?;
+            writeln!(file, "{operation}, process {}", std::process::id())
+                .map_err(|error| write_error(&path, &error))?;
+            return Ok(Some(Lock(file)));
         }
     }
 
-    /// Ends with the reason when parts of this home cannot be looked at: nothing is ever taken for "not running".
+    /// Checks that this user may inspect the home, so that an unreadable chain is never mistaken
+    /// for one that is not running.
     ///
     /// # Errors
-    /// Names the directory.
+    /// When permission to read a directory is denied. The error names the directory.
     pub(crate) fn check_readable(&self) -> anyhow::Result<()> {
         let mut directories = vec![self.path.clone(), self.join("registry"), self.join("nodes")];
         while let Some(directory) = directories.pop() {
@@ -351,27 +371,32 @@ impl Home {
         Ok(())
     }
 
-    /// Removes the chain, and the home when nothing else is in it. Returns the names of what is left.
+    /// Removes the chain, and also the home if nothing else is in it. Returns the names of the
+    /// remaining entries.
     ///
     /// # Errors
     /// When something cannot be removed.
     pub(crate) fn wipe(&self) -> anyhow::Result<Vec<String>> {
-        let absent = |result: io::Result<()>| match result {
+        let ignore_not_found = |result: io::Result<()>| match result {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             other => other,
         };
         let context = || format!("removing the chain in {}", self.path.display());
+
         for directory in [
             "gateway", "registry", "nodes", STAGING, SUPERSEDED, WORK, RESTORED,
         ] {
-            absent(fs::remove_dir_all(self.join(directory))).with_context(context)?;
+            ignore_not_found(fs::remove_dir_all(self.join(directory))).with_context(context)?;
         }
+
         if self.join(LEGACY_MARK).exists() {
             for file in ["registry.pid", "start.lock", "validators"] {
-                absent(fs::remove_file(self.join(file))).with_context(context)?;
+                ignore_not_found(fs::remove_file(self.join(file))).with_context(context)?;
             }
         }
-        // The description last but one: a wipe that was interrupted can be run again.
+
+        // Remove `home.json` just before the lock file. It marks the directory as a home, so an
+        // interrupted wipe can be run again.
         for file in [
             "registry.log",
             "gateway.log",
@@ -389,13 +414,15 @@ impl Home {
             "home.json",
             "home.lock",
         ] {
-            absent(fs::remove_file(self.join(file))).with_context(context)?;
+            ignore_not_found(fs::remove_file(self.join(file))).with_context(context)?;
         }
+
         if fs::remove_dir(&self.path).is_ok() {
             return Ok(Vec::new());
         }
-        let left = fs::read_dir(&self.path).with_context(context)?;
-        let mut names: Vec<String> = left
+
+        let remaining_entries = fs::read_dir(&self.path).with_context(context)?;
+        let mut names: Vec<String> = remaining_entries
             .flatten()
             .map(|entry| entry.file_name().to_string_lossy().into_owned())
             .collect();
@@ -428,7 +455,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wipe_leaves_what_is_not_the_chains() {
+    fn a_wipe_keeps_files_that_do_not_belong_to_the_chain() {
         let directory = tempfile::tempdir().unwrap();
         let home = Home::new(Some(&directory.path().join("chain"))).unwrap();
         assert!(

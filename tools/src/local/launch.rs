@@ -14,7 +14,7 @@ use axolotl_service::log_files;
 use axolotl_settings::{Catalogue, Role, SettingsFile, Sources, catalogue::command_of};
 use tokio::process::Command;
 
-/// The image of this process. It can be executed even after its file was deleted.
+/// The executable of this process. It can be executed even after its file was deleted.
 const OWN_IMAGE: &str = "/proc/self/exe";
 
 /// Environment variables.
@@ -29,20 +29,25 @@ pub(crate) struct Launch {
     pub(crate) directory: PathBuf,
 }
 
-/// Returns the path that a program was started from: Linux appends a suffix once the file is replaced or removed.
+/// Returns the path that a program was started from, without the suffix that Linux appends once the
+/// file is replaced or removed.
 pub(crate) fn installed_path(exe: &Path) -> PathBuf {
     let path = exe.as_os_str().as_bytes();
     OsStr::from_bytes(path.strip_suffix(b" (deleted)").unwrap_or(path)).into()
 }
 
-/// Keeps the caller's descriptors, such as the lock of `flock`, from the chain's processes. Those that settings name stay open.
+/// Prevents the chain's processes from inheriting the caller's file descriptors, such as the lock
+/// of `flock`. A descriptor that a setting names, as in `/dev/fd/5`, stays open.
 pub(crate) fn withhold_descriptors<'a>(settings: impl Iterator<Item = &'a str>) {
-    let descriptor = |path: &str| {
+    let descriptor_in = |path: &str| {
         ["/dev/fd/", "/proc/self/fd/"]
             .iter()
             .find_map(|directory| path.strip_prefix(directory)?.parse().ok())
     };
-    close_fds::set_fds_cloexec_threadsafe(3, &settings.filter_map(descriptor).collect::<Vec<_>>());
+    let kept_descriptors: Vec<_> = settings.filter_map(descriptor_in).collect();
+
+    // Descriptors 0 to 2 are the standard streams.
+    close_fds::set_fds_cloexec_threadsafe(3, &kept_descriptors);
 }
 
 impl Launch {
@@ -61,61 +66,68 @@ impl Launch {
         })
     }
 
-    /// Sets a variable.
+    /// Sets an environment variable.
     pub(crate) fn set(&mut self, name: &str, value: impl Into<OsString>) {
         self.environment.insert(name.into(), value.into());
     }
 
-    /// Removes a variable.
+    /// Removes an environment variable.
     pub(crate) fn unset(&mut self, name: &str) {
         self.environment.remove(OsStr::new(name));
     }
 
-    /// Returns the value of a flag, or else of its variable, or else in the settings file.
+    /// Returns an option's value from its flag, or else its variable, or else the settings file.
     pub(crate) fn option(&self, flag: &str, variable: &str) -> Option<OsString> {
-        self.flag_or_variable(flag, variable).or_else(|| {
-            let file = self
-                .directory
-                .join(self.flag_or_variable("--config", "AXOLOTL_CONFIG")?);
-            let role = Role::SERVICES.into_iter().find(|role| {
-                self.arguments
-                    .first()
-                    .is_some_and(|first| first == role.name())
-            })?;
-            let catalogue = Catalogue::new(&[(Role::Registry, &command_of::<ServeArgs>())]);
-            let mut sources = Sources::new(catalogue, self.environment.clone());
-            // Reading a pipe would block.
-            sources.config = file.is_file().then(|| SettingsFile::read(&file).ok())?;
-            Some(sources.get(role, variable)?.text.into())
-        })
+        self.flag_or_variable(flag, variable)
+            .or_else(|| self.value_in_settings_file(variable))
     }
 
-    /// As [`Self::option`], for a path.
+    fn value_in_settings_file(&self, variable: &str) -> Option<OsString> {
+        let file = self
+            .directory
+            .join(self.flag_or_variable("--config", "AXOLOTL_CONFIG")?);
+        let subcommand = self.arguments.first()?;
+        let role = Role::SERVICES
+            .into_iter()
+            .find(|role| subcommand == role.name())?;
+
+        let catalogue = Catalogue::new(&[(Role::Registry, &command_of::<ServeArgs>())]);
+        let mut sources = Sources::new(catalogue, self.environment.clone());
+        // Read only a regular file, because reading a pipe would block.
+        sources.config = file.is_file().then(|| SettingsFile::read(&file).ok())?;
+        Some(sources.get(role, variable)?.text.into())
+    }
+
+    /// Returns an option's value as a path, resolved against the process's working directory.
     pub(crate) fn path(&self, flag: &str, variable: &str) -> Option<PathBuf> {
         Some(self.directory.join(self.option(flag, variable)?))
     }
 
     fn flag_or_variable(&self, flag: &str, variable: &str) -> Option<OsString> {
-        let mut words = self.arguments.iter();
-        while let Some(word) = words.next() {
-            match word.split_once('=') {
+        let mut arguments = self.arguments.iter();
+        while let Some(argument) = arguments.next() {
+            match argument.split_once('=') {
                 Some((name, value)) if name == flag => return Some(value.into()),
-                None if word == flag => return words.next().map(Into::into),
+                None if argument == flag => return arguments.next().map(Into::into),
                 _ => {}
             }
         }
+
         let value = self.environment.get(OsStr::new(variable))?;
         (!value.is_empty()).then(|| value.clone())
     }
 
-    /// Returns the command. It runs the file that is installed now, or this process's image if that file is gone.
+    /// Returns a command that runs the currently installed program, or this process's executable if
+    /// the program's file has been removed.
     pub(crate) fn command(&self) -> Command {
-        let is_gone = !self.program.exists();
-        let mut command = Command::new(if is_gone {
+        let is_program_missing = !self.program.exists();
+        let executable = if is_program_missing {
             Path::new(OWN_IMAGE)
         } else {
-            &self.program
-        });
+            self.program.as_path()
+        };
+
+        let mut command = Command::new(executable);
         command.as_std_mut().arg0(&self.program);
         command
             .args(&self.arguments)
@@ -123,7 +135,9 @@ impl Launch {
             .envs(&self.environment)
             .current_dir(&self.directory)
             .stdin(Stdio::null());
-        if is_gone
+
+        // A registry that starts its nodes from the missing file needs the same substitute.
+        if is_program_missing
             && self
                 .option("--node-binary", "NODE_BINARY")
                 .is_some_and(|node| node == self.program)
@@ -133,7 +147,8 @@ impl Launch {
         command
     }
 
-    /// Returns a command that appends to `log`, out of reach of this terminal's interrupts.
+    /// Returns a command that appends its output to `log`. It runs in a process group of its own,
+    /// so that Ctrl-C in this terminal does not reach it.
     pub(crate) fn background(&self, log: &Path) -> anyhow::Result<Command> {
         let file = log_files::open(log).with_context(|| log.display().to_string())?;
         let mut command = self.command();

@@ -1,8 +1,12 @@
 //! The processes of a chain, from `/proc`.
 //!
-//! Which processes belong to a home is read from the locks that they hold on its files, however their paths are spelled,
-//! and from the directories that they were started with, since a home may have been moved away under them. A file with
-//! process ids would be out of date at the first crash.
+//! A process belongs to a home (the directory of a chain) if either of these holds:
+//!
+//! - It holds a lock on a file of the home. This works however the path was spelled.
+//! - It was started with a directory inside the home. This works even if the home has been moved
+//!   away since.
+//!
+//! There is no PID file, because one would be out of date after the first crash.
 
 use std::{
     collections::BTreeMap,
@@ -33,8 +37,8 @@ use super::{
 pub(crate) const HOME_VARIABLE: &str = "AXOLOTL_HOME";
 /// Where processes listen without `BIND_ADDR`.
 pub(crate) const DEFAULT_HOST: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
-/// Interval at which a new process is looked for in `/proc`.
-const EXEC_INTERVAL: Duration = Duration::from_millis(2);
+/// How often `/proc` is polled for a process that was just spawned.
+const EXEC_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// What a process does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,10 +50,10 @@ pub(crate) enum Role {
 }
 
 impl Role {
-    /// What the supervisor restarts. Nodes are the registry's.
+    /// The roles that the supervisor restarts. Nodes are restarted by the registry.
     pub(crate) const SERVICES: [Self; 2] = [Self::Registry, Self::Gateway];
 
-    /// Returns the role whose settings it has.
+    /// Returns the matching role in the settings. The supervisor has none.
     pub(crate) fn of_settings(self) -> Option<axolotl_settings::Role> {
         match self {
             Self::Registry => Some(axolotl_settings::Role::Registry),
@@ -80,32 +84,35 @@ impl fmt::Display for Role {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Member {
     pub(crate) pid: u32,
-    /// Start time: a process id may be given again.
+    /// The start time from `/proc`, which tells this process from a later one with the same PID.
     pub(crate) started: u64,
     pub(crate) role: Role,
-    /// Its data directory, or the home of a gateway or supervisor.
+    /// The data directory of a registry or node, or the home of a gateway or supervisor.
     pub(crate) directory: PathBuf,
     /// Where a registry or gateway is reached.
     pub(crate) address: SocketAddr,
-    /// How it was started.
+    /// How the process was started.
     pub(crate) launch: Launch,
 }
 
 impl Member {
-    /// Reads a process of this program; `None` when it has no role, or cannot be looked at.
+    /// Reads a process of this program. Returns `None` if it has no role, or cannot be inspected.
     fn read(process: &Process) -> Option<Self> {
         // Between fork and exec a child looks like its parent.
         if process.stat().ok()?.flags & StatFlags::PF_FORKNOEXEC.bits() != 0 {
             return None;
         }
+
+        // Drop the program's name. `axolotl-registry` is another spelling of `axolotl registry`.
         let mut arguments = process.cmdline().ok()?;
         if Path::new(arguments.first()?).file_name() == Some(OsStr::new("axolotl-registry")) {
             "registry".clone_into(&mut arguments[0]);
         } else {
             arguments.remove(0);
         }
-        let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
-        let role = match words[..] {
+
+        let argument_strs: Vec<&str> = arguments.iter().map(String::as_str).collect();
+        let role = match argument_strs[..] {
             ["registry", "serve", ..] => Role::Registry,
             ["gateway", ..] => Role::Gateway,
             ["node", ..] => Role::Node,
@@ -118,6 +125,7 @@ impl Member {
             environment: process.environ().ok()?,
             directory: process.cwd().unwrap_or_default(),
         };
+
         let option = |flag: &str, variable: &str| launch.option(flag, variable);
         let (directory, port) = match role {
             Role::Registry => (
@@ -140,6 +148,7 @@ impl Member {
         };
         let host = option("--bind-addr", "BIND_ADDR").and_then(|host| host.to_str()?.parse().ok());
         let port = port.to_str().and_then(|port| port.parse().ok());
+
         let pid = u32::try_from(process.pid()).ok()?;
         Some(Self {
             pid,
@@ -151,13 +160,13 @@ impl Member {
         })
     }
 
-    /// Whether it is a node that follows upstreams, and so never votes.
+    /// Returns whether the process is a node that follows upstreams, and so never votes.
     pub(crate) fn is_follower(&self) -> bool {
         let upstreams = self.launch.option("--follow", "FOLLOW");
         self.role == Role::Node && upstreams.is_some_and(|urls| !urls.is_empty())
     }
 
-    /// Whether the process still runs.
+    /// Returns whether the process still runs.
     pub(crate) fn is_alive(&self) -> bool {
         proc_fs::running(self.pid).is_some_and(|stat| stat.starttime == self.started)
     }
@@ -166,7 +175,7 @@ impl Member {
     pub(crate) fn signal(&self, signal: Signal) {
         let pid = i32::try_from(self.pid).ok().and_then(Pid::from_raw);
         if let Some(pid) = pid.filter(|_| self.is_alive()) {
-            // It may end at this moment.
+            // Ignore a failure: the process may have just exited.
             let _ = kill_process(pid, signal);
         }
     }
@@ -174,7 +183,9 @@ impl Member {
 
 impl fmt::Display for Member {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (port, directory) = (self.address.port(), self.directory.display());
+        let port = self.address.port();
+        let directory = self.directory.display();
+
         write!(f, "process {}: a {} ", self.pid, self.role)?;
         match self.role {
             Role::Registry => write!(f, "at port {port} with its data in {directory}"),
@@ -185,7 +196,7 @@ impl fmt::Display for Member {
     }
 }
 
-/// Starts a service in the background; `None` when it exits at once.
+/// Starts a service in the background. Returns `None` if the service exits at once.
 pub(crate) async fn spawn(
     home: &Home,
     role: Role,
@@ -193,7 +204,8 @@ pub(crate) async fn spawn(
 ) -> anyhow::Result<Option<Member>> {
     let child = launch.background(&role.log(home))?.spawn();
     let mut child = child.with_context(|| format!("starting {}", launch.program.display()))?;
-    // `spawn` may return before `/proc` shows the new arguments and environment.
+
+    // Poll, because `spawn` may return before `/proc` shows the new arguments and environment.
     while let (None, Some(pid)) = (child.try_wait()?, child.id()) {
         let member = Member::read(&Process::new(pid.try_into()?)?);
         let is_loaded = |member: &Member| {
@@ -201,47 +213,50 @@ pub(crate) async fn spawn(
                 && member.launch.environment.is_empty() == launch.environment.is_empty()
         };
         if member.as_ref().is_some_and(is_loaded) {
-            // Leaves no zombie.
+            // Reap the child when it exits, so that it leaves no zombie.
             tokio::spawn(async move { child.wait().await });
             return Ok(member);
         }
-        tokio::time::sleep(EXEC_INTERVAL).await;
+        tokio::time::sleep(EXEC_POLL_INTERVAL).await;
     }
     Ok(None)
 }
 
-/// Whether a process runs this program, or another release of it.
-fn is_ours(process: &Process, own: &Path) -> bool {
+/// Returns whether a process runs this program, or another release of it.
+fn runs_axolotl(process: &Process, own_program: &Path) -> bool {
     process.exe().is_ok_and(|exe| {
         let name = exe.file_name().unwrap_or_default();
-        name.as_encoded_bytes().starts_with(b"axolotl") || installed_path(&exe) == own
+        name.as_encoded_bytes().starts_with(b"axolotl") || installed_path(&exe) == own_program
     })
 }
 
-/// Returns all processes of Axolotl that can be seen, by id.
+/// Returns all visible processes of Axolotl, sorted by PID.
 pub(crate) fn all() -> Vec<Member> {
     let Ok(processes) = all_processes() else {
         return Vec::new();
     };
-    let own = installed_path(&std::env::current_exe().unwrap_or_default());
+
+    let own_program = installed_path(&std::env::current_exe().unwrap_or_default());
     let mut all: Vec<Member> = processes
         .flatten()
-        .filter(|process| is_ours(process, &own))
+        .filter(|process| runs_axolotl(process, &own_program))
         .filter_map(|process| Member::read(&process))
         .collect();
     all.sort_by_key(|member| member.pid);
     all
 }
 
-/// Returns the process id of the gateway that is reached at this address, if it runs on this machine.
+/// Returns the PID of the gateway that is reached at `address`, if it runs on this machine.
 pub fn gateway_at(address: SocketAddr) -> Option<u32> {
-    let is_it = |member: &Member| member.role == Role::Gateway && member.address == address;
-    all().into_iter().find(is_it).map(|member| member.pid)
+    all()
+        .into_iter()
+        .find(|member| member.role == Role::Gateway && member.address == address)
+        .map(|member| member.pid)
 }
 
 /// Returns the processes of a home.
 pub(crate) fn of(home: &Home) -> Vec<Member> {
-    let holders = holders(home);
+    let holders = lock_holders(home);
     let mut members = all();
     members.retain(|member| {
         member.directory.starts_with(home.path()) || holders.contains_key(&member.pid)
@@ -265,17 +280,17 @@ fn lock_files(home: &Home) -> Vec<PathBuf> {
 }
 
 /// Returns the visible processes that hold locks on files of this home, with the files.
-fn holders(home: &Home) -> BTreeMap<u32, PathBuf> {
+fn lock_holders(home: &Home) -> BTreeMap<u32, PathBuf> {
     let locks = procfs::locks().unwrap_or_default();
     let mut holders = BTreeMap::new();
     for file in lock_files(home) {
-        let Ok(data) = fs::metadata(&file) else {
+        let Ok(metadata) = fs::metadata(&file) else {
             continue;
         };
-        for lock in locks.iter().filter(|lock| lock.inode == data.ino()) {
+        for lock in locks.iter().filter(|lock| lock.inode == metadata.ino()) {
             let pid = lock.pid.and_then(|pid| u32::try_from(pid).ok());
-            // Files of other disks may have this number.
-            if let Some(pid) = pid.filter(|pid| has_open(*pid, &data)) {
+            // A file on another disk may have the same inode number, so check the open files too.
+            if let Some(pid) = pid.filter(|pid| has_open(*pid, &metadata)) {
                 holders.insert(pid, file.clone());
             }
         }
@@ -283,21 +298,28 @@ fn holders(home: &Home) -> BTreeMap<u32, PathBuf> {
     holders
 }
 
-/// Whether a process has a file open; also where that cannot be looked at.
+/// Returns whether a process has a file open. If the process exists but its descriptors cannot be
+/// inspected, assumes that it has.
 fn has_open(pid: u32, file: &fs::Metadata) -> bool {
-    let Ok(mut open) = fs::read_dir(format!("/proc/{pid}/fd")) else {
+    let Ok(mut descriptors) = fs::read_dir(format!("/proc/{pid}/fd")) else {
         return Path::new(&format!("/proc/{pid}")).exists();
     };
-    open.any(|entry| {
-        let data = entry.and_then(|entry| fs::metadata(entry.path()));
-        data.is_ok_and(|data| (data.ino(), data.dev()) == (file.ino(), file.dev()))
+    descriptors.any(|entry| {
+        entry
+            .and_then(|entry| fs::metadata(entry.path()))
+            .is_ok_and(|open_file| (open_file.ino(), open_file.dev()) == (file.ino(), file.dev()))
     })
 }
 
-/// Says what else uses this home, one line each: programs that are not ours, and processes that cannot be seen from here.
-/// To be called when no registry of the home runs: a node that starts while its lock is tried would be refused.
+/// Describes the other users of this home, one per line: programs other than Axolotl, and processes
+/// that are not visible from here.
+///
+/// Call this only while the home's registry is stopped. It briefly takes the nodes' locks, so a
+/// node that started at that moment would be refused.
 pub(crate) fn strangers(home: &Home) -> Vec<String> {
-    let (holders, members) = (holders(home), of(home));
+    let holders = lock_holders(home);
+    let members = of(home);
+
     let mut strangers = Vec::new();
     for (pid, file) in &holders {
         if !members.iter().any(|member| member.pid == *pid) {
@@ -309,6 +331,8 @@ pub(crate) fn strangers(home: &Home) -> Vec<String> {
             ));
         }
     }
+
+    // A file that is locked but has no visible holder is in use from elsewhere.
     for file in lock_files(home) {
         if holders.values().any(|held| *held == file) {
             continue;
@@ -316,7 +340,7 @@ pub(crate) fn strangers(home: &Home) -> Vec<String> {
         match File::open(&file) {
             Ok(open) if flock(&open, FlockOperation::NonBlockingLockExclusive).is_ok() => {}
             Ok(_) => {
-                // A node writes its id, as it is known where it runs.
+                // A node writes its PID to the lock file. That PID is valid where the node runs.
                 let id = fs::read_to_string(&file).unwrap_or_default();
                 let id = id
                     .trim()

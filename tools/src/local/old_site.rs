@@ -23,28 +23,34 @@ use super::{
 /// A node that stays silent for this long counts as gone.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Fails if a node of the chain runs on this machine, or may be answering at one of `urls`, or at one of the `known` addresses that
-/// its nodes once had. The processes of `home` do not count: the caller will stop or start them.
+/// Checks that no node of the chain survives, since continuing without it would fork the chain.
+///
+/// Fails if a node runs on this machine, or may be answering at one of `urls` (which the operator
+/// named) or `former_urls` (which the chain's nodes once had). The processes of `home` do not
+/// count, because the caller will stop or start them.
 pub(crate) async fn ensure_only(
     genesis: Hash,
     urls: &[String],
-    known: &[String],
+    former_urls: &[String],
     home: Option<&Home>,
 ) -> anyhow::Result<()> {
-    let local = members::all().into_iter().filter(|member| {
+    let local_nodes = members::all().into_iter().filter(|member| {
         member.role == Role::Node
             && home.is_none_or(|home| !member.directory.starts_with(home.path()))
             && DataDir::genesis_hash_in(&member.directory).is_ok_and(|hash| hash == Some(genesis))
     });
-    let (followers, peers): (Vec<_>, Vec<_>) = local.partition(Member::is_follower);
+    let (followers, peers): (Vec<_>, Vec<_>) = local_nodes.partition(Member::is_follower);
     let mut alive: Vec<String> = peers.iter().map(Member::to_string).collect();
+
+    // Any server at a URL may be a node of the chain, except at a former loopback address: another
+    // program of this machine may have taken that port since.
     let named = urls.iter().map(|url| (url, true));
-    // A port of this machine may have gone to any program since.
-    let all = named.chain(known.iter().map(|url| (url, !is_loopback(url))));
-    let remote =
-        try_join_all(all.map(|(url, suspects_all)| sign_of_life(genesis, url, suspects_all)))
-            .await?;
-    alive.extend(remote.into_iter().flatten());
+    let former = former_urls.iter().map(|url| (url, !is_loopback(url)));
+    let probes = named
+        .chain(former)
+        .map(|(url, suspects_all)| sign_of_life(genesis, url, suspects_all));
+    let signs_of_life = try_join_all(probes).await?;
+    alive.extend(signs_of_life.into_iter().flatten());
     ensure!(
         alive.is_empty(),
         "the old chain may still be running, and going on without it would fork it:\n  {}\nRecover it from its surviving validators \
@@ -52,6 +58,7 @@ pub(crate) async fn ensure_only(
          For a rehearsal, leave them running, and use a machine that cannot reach them",
         alive.join("\n  ")
     );
+
     let followers: Vec<String> = followers.iter().map(Member::to_string).collect();
     ensure!(
         followers.is_empty(),
@@ -62,7 +69,7 @@ pub(crate) async fn ensure_only(
     Ok(())
 }
 
-/// Warns if no old node was named. Only a registry's store has their addresses.
+/// Warns if no old node was named. Only a registry's store has the old nodes' addresses.
 pub(crate) fn warn_if_unnamed(urls: &[String]) {
     if urls.is_empty() {
         output::note(
@@ -71,14 +78,18 @@ pub(crate) fn warn_if_unnamed(urls: &[String]) {
     }
 }
 
-/// Asks an address for its chain. With `suspects_all`, any server that does not name another chain counts.
+/// Asks the server at `url` for its chain, and describes the answer if it may be a node of the
+/// chain with this `genesis`. With `suspects_all`, so may any server that does not name another
+/// chain.
 pub(crate) async fn sign_of_life(
     genesis: Hash,
     url: &str,
     suspects_all: bool,
 ) -> anyhow::Result<Option<String>> {
     check_url("--old-node", url)?;
-    // No secret is sent, and an untrusted certificate must not pass for silence.
+
+    // Accept any certificate. No secret is sent, and a node with an untrusted certificate must not
+    // be mistaken for one that is gone.
     let node = JsonRpc::over(client_of(Trust::Everybody, None, CALL_TIMEOUT)?, url)?;
     Ok(match node.call("axolotl_status", json!([])).await {
         Ok(status) => match status["genesis_hash"].as_str().map(str::parse::<Hash>) {

@@ -1,7 +1,7 @@
 //! Which chain a command is about, and the settings that it keeps.
 //!
-//! A chain remembers the file of its last `--config`, so that a plain `axolotl up` does not start it without its tokens. It keeps
-//! a copy for the day when that file is gone.
+//! A chain remembers the file of its last `--config`, so that a plain `axolotl up` does not start
+//! the chain without its tokens. It also keeps a copy, in case that file is removed.
 
 use std::{
     ffi::OsStr,
@@ -19,7 +19,8 @@ use clap::Args;
 use super::{docker::network, home::Home};
 use crate::settings::{Settings, entries};
 
-/// Files with the path of the settings file, its copy, and the names of the last start's security settings.
+/// The files that hold, in this order: the path of the settings file, a copy of that file, and the
+/// names of the last start's security settings.
 pub(crate) const REMEMBERED: [&str; 3] = ["config.path", "config.copy", "config.protection"];
 /// File with the network and ports of a chain of containers.
 pub(crate) const PORTS: &str = "ports";
@@ -43,25 +44,28 @@ impl SiteArgs {
         Home::new(self.home.as_deref())
     }
 
-    /// Whether the chain consists of containers.
+    /// Returns whether the chain consists of containers.
     pub fn is_docker(&self) -> bool {
         self.docker
     }
 
     pub(crate) fn launcher(&self) -> Launcher {
-        match self.docker {
-            true => Launcher::Compose,
-            false => Launcher::Processes,
+        if self.docker {
+            Launcher::Compose
+        } else {
+            Launcher::Processes
         }
     }
 
-    /// Returns the directory in which the chain keeps its settings. Containers and processes may share a home.
+    /// Returns the directory in which the chain keeps its settings. A chain of containers uses a
+    /// subdirectory, because it may share a home with a chain of processes.
     pub(crate) fn directory(&self) -> anyhow::Result<PathBuf> {
         let home = self.home()?;
-        Ok(match self.docker {
-            true => home.join("docker"),
-            false => home.path().to_owned(),
-        })
+        if self.docker {
+            Ok(home.join("docker"))
+        } else {
+            Ok(home.path().to_owned())
+        }
     }
 
     /// Returns the `.env` that Compose reads.
@@ -72,23 +76,26 @@ impl SiteArgs {
         })
     }
 
-    /// Adds the files that the chain keeps to the sources: its `.env`, and unless one was named, its settings file.
+    /// Adds the chain's own files to `sources`: its `.env`, and the settings file that it
+    /// remembers, unless the user named a settings file.
     ///
     /// # Errors
-    /// When one cannot be read.
+    /// When one of these files cannot be read.
     pub fn recall(&self, sources: &mut Sources) -> anyhow::Result<()> {
         let env_file = self.env_file()?;
         if self.docker && env_file.exists() {
             sources.env_file = Some(SettingsFile::read(&env_file)?);
         }
+
         let directory = self.directory()?;
-        let [pointer, copy, _] = REMEMBERED.map(|name| directory.join(name));
-        if sources.config.is_some() || !pointer.exists() {
+        let [path_file, copy, _] = REMEMBERED.map(|name| directory.join(name));
+        if sources.config.is_some() || !path_file.exists() {
             return Ok(());
         }
-        let origin = fs::read(&pointer).with_context(|| pointer.display().to_string())?;
+        let origin = fs::read(&path_file).with_context(|| path_file.display().to_string())?;
         let origin = Path::new(OsStr::from_bytes(&origin));
-        // A pipe cannot be read again.
+
+        // Use the copy if the original is gone, or was a pipe, which cannot be read again.
         let file = if origin.is_file() { origin } else { &copy };
         let file = SettingsFile::read_as(file, origin)?;
         if !origin.is_file() && !file.entries.is_empty() {
@@ -98,6 +105,7 @@ impl SiteArgs {
                 copy.display()
             ));
         }
+
         sources.config = Some(file);
         sources.is_remembered = true;
         Ok(())
@@ -112,14 +120,17 @@ impl SiteArgs {
                 .description()
                 .map(|saved| [saved.port, saved.registry_port]);
         }
+
         let text = fs::read_to_string(self.directory().ok()?.join(PORTS)).ok()?;
-        // Chains on several networks may share a home.
+        // Chains on several Docker networks may share a home, so check that the ports are this
+        // one's.
         let ports = text.strip_prefix(&format!("{} ", network(sources)))?;
         let (gateway, registry) = ports.trim().split_once(' ')?;
         Some([gateway.parse().ok()?, registry.parse().ok()?])
     }
 
-    /// Remembers the ports of a chain of containers. Those of processes are in the home's description.
+    /// Remembers the ports of a chain of containers. A chain of processes has its ports in the
+    /// home's description.
     pub(crate) fn remember_ports(
         &self,
         network: &str,
@@ -137,36 +148,41 @@ impl SiteArgs {
         let Some(file) = &sources.config else {
             return Ok(());
         };
+
         let directory = self.directory()?;
-        let [pointer, copy, _] = REMEMBERED.map(|name| directory.join(name));
+        let [path_file, copy, _] = REMEMBERED.map(|name| directory.join(name));
         write_atomic(&copy, file.text.as_bytes())?;
-        Ok(write_atomic(&pointer, file.path.as_os_str().as_bytes())?)
+        Ok(write_atomic(&path_file, file.path.as_os_str().as_bytes())?)
     }
 
-    /// Warns of the security settings that the last start had and this one lacks, since variables are not remembered.
+    /// Records the names of this start's security settings, and warns of any that only the last
+    /// start had. Such a setting is easily lost, because environment variables are not remembered.
     pub(crate) fn track_protection(&self, plan: &Plan) -> anyhow::Result<()> {
         let directory = self.directory()?;
         let [.., file] = REMEMBERED.map(|name| directory.join(name));
-        let (before, now) = (
-            fs::read_to_string(&file).unwrap_or_default(),
-            plan.protection(),
-        );
-        for name in before.lines().filter(|name| !now.contains(name)) {
+        let previous_names = fs::read_to_string(&file).unwrap_or_default();
+        let current_names = plan.protection();
+
+        for name in previous_names
+            .lines()
+            .filter(|name| !current_names.contains(name))
+        {
             output::note(&format!(
                 "warning: the last start had {name}, and this one does not; to keep it, put it in a file for --config"
             ));
         }
-        if now.is_empty() {
+
+        if current_names.is_empty() {
             remove_if_there(&file)?;
             return Ok(());
         }
         Ok(write_atomic(
             &file,
-            Vec::from_iter(now).join("\n").as_bytes(),
+            Vec::from_iter(current_names).join("\n").as_bytes(),
         )?)
     }
 
-    /// Whether `up` has started the chain here, and last without any security setting.
+    /// Returns whether `up` has started the chain here, and the last start had no security setting.
     pub(crate) fn was_open(&self, sources: &Sources) -> bool {
         self.ports(sources).is_some()
             && self
@@ -177,23 +193,27 @@ impl SiteArgs {
     /// Distributes the settings to the roles.
     pub(crate) fn plan(&self, settings: &Settings) -> anyhow::Result<Plan> {
         let mut plan = Plan::new(&settings.sources, self.launcher());
-        let (home, here) = (self.home()?, std::env::current_dir().unwrap_or_default());
-        // Services run in the home, so a relative path means a file there, or else one in the caller's directory.
+        let home = self.home()?;
+        let current_dir = std::env::current_dir().unwrap_or_default();
+
+        // Services run in the home, so look for a relative path there first, and then in the
+        // caller's directory.
         plan.map_files(|path| {
-            let found = [home.path(), &here]
+            let found = [home.path(), &current_dir]
                 .map(|base| base.join(path))
                 .into_iter()
                 .find(|file| file.exists());
             found.map_or(path.to_owned(), |file| file.to_string_lossy().into_owned())
         });
-        plan.anchor_directories(&here);
+        plan.anchor_directories(&current_dir);
+
         let ineffective = entries::ineffective(&Role::SERVICES.map(|role| plan.of(role)));
         plan.findings.extend(ineffective);
         Ok(plan)
     }
 }
 
-/// Whether a home's chain was last started with this settings file.
+/// Returns whether a home's chain was last started with this settings file.
 pub(crate) fn remembers(home: &Home, file: &Path) -> bool {
     let origin = fs::read(home.join(REMEMBERED[0]))
         .and_then(|origin| fs::canonicalize(OsStr::from_bytes(&origin)));

@@ -29,7 +29,7 @@ use axolotl_settings::{Role, Source, Sources, Value};
 use super::{NAMED_TWICE, Purpose, Target, is_in_file};
 use crate::local::{LocalChain, SERVICE_DIRECTORY};
 
-/// Time for a connection to a default port of this machine.
+/// How long to wait for a connection when probing a port of this machine.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Where the playbooks put the operator's settings on each machine.
@@ -42,10 +42,11 @@ pub(super) struct Search<'a> {
     pub(super) purpose: Purpose,
 }
 
-/// The result of a step: the chain, if the step names one.
-type Found = anyhow::Result<Option<Target>>;
+/// The result of one step of the search: the chain, or `None` to continue with the next step.
+type StepResult = anyhow::Result<Option<Target>>;
 
 impl Search<'_> {
+    /// Tries the steps in the order that the module's documentation gives.
     pub(super) fn run(&self) -> anyhow::Result<Target> {
         for step in [
             Self::by_flags,
@@ -57,13 +58,21 @@ impl Search<'_> {
                 return Ok(target);
             }
         }
+
         self.warn_on_playbook_machine();
         if let Some(target) = self.by_default()? {
             return Ok(target);
         }
-        let mut chains = running(true);
+
+        self.by_only_running_chain()
+    }
+
+    /// Returns the only chain that runs on this machine, or the command's default if none runs.
+    fn by_only_running_chain(&self) -> anyhow::Result<Target> {
+        let mut chains = running_chains(true);
         chains.retain(|chain| self.purpose != Purpose::Rpc || chain.gateway.is_some());
-        match only(chains)? {
+
+        match at_most_one(chains)? {
             Some(chain) => {
                 if let Some(file) = self
                     .chain_file()
@@ -86,13 +95,14 @@ impl Search<'_> {
                 );
                 Ok(self.home()?.into())
             }
-            None => Ok(self.at_port(self.purpose.default_port())),
+            None => Ok(self.target_at_port(self.purpose.default_port())),
         }
     }
 
-    /// The defaults lack such a site's CA and tokens, so its healthy gateway would look unreachable.
+    /// Warns if the playbooks set up this machine and no settings file was given. The defaults lack
+    /// the site's CA and tokens, so a healthy gateway would look unreachable.
     fn warn_on_playbook_machine(&self) {
-        // A command may search for both registry and gateway.
+        // Warn only once, because a command may search for both registry and gateway.
         static WARNED: Once = Once::new();
         if self.sources.config.is_none() && Path::new(PLAYBOOK_SITE).is_dir() {
             WARNED.call_once(|| {
@@ -103,29 +113,30 @@ impl Search<'_> {
         }
     }
 
-    /// Returns a setting. A file that a home remembers describes the chain that is already chosen.
+    /// Returns a setting, unless it is empty or comes from the settings file that a home remembers.
+    /// That file describes a chain that is already chosen, so it must not steer the search.
     fn get(&self, name: &str) -> Option<Value> {
         self.sources.get(Role::Client, name).filter(|value| {
-            !(value.text.is_empty() || self.sources.is_remembered && is_in_file(value))
+            let is_remembered = self.sources.is_remembered && is_in_file(value);
+            !value.text.is_empty() && !is_remembered
         })
     }
 
     /// Returns the URL that the command calls, and that of the other service.
     fn urls(&self) -> [Option<Value>; 2] {
+        // Prefer a URL that was given as a flag: `false` sorts first.
         let registry = ["AXOLOTL_REGISTRY", "REGISTRY_URL"]
             .into_iter()
-            .filter_map(|name| self.get(name));
-        self.purpose.order(
-            registry.min_by_key(|url| url.source != Source::Flag),
-            self.get("AXOLOTL_RPC"),
-        )
+            .filter_map(|name| self.get(name))
+            .min_by_key(|url| url.source != Source::Flag);
+        self.purpose.order(registry, self.get("AXOLOTL_RPC"))
     }
 
     fn home(&self) -> anyhow::Result<LocalChain> {
         LocalChain::in_home(self.local.home.as_deref(), self.sources)
     }
 
-    /// Returns the chain in `DATA_DIR`, unless that is a node's.
+    /// Returns the chain in `DATA_DIR`, unless that directory belongs to a node.
     fn data_dir(&self) -> Option<Target> {
         let directory = self
             .get("DATA_DIR")
@@ -136,17 +147,18 @@ impl Search<'_> {
             .then(|| LocalChain::in_data_dir(directory).into())
     }
 
-    fn by_flags(&self) -> Found {
+    fn by_flags(&self) -> StepResult {
         let [url, _] = self.urls();
         let is_flag = |value: &Value| value.source == Source::Flag;
-        let (url, has_home) = (
-            url.filter(is_flag),
-            self.get("AXOLOTL_HOME").as_ref().is_some_and(is_flag),
-        );
+        let url = url.filter(is_flag);
+        let has_home = self.get("AXOLOTL_HOME").as_ref().is_some_and(is_flag);
+
+        let is_named_twice = url.is_some() && (has_home || self.local.docker);
         ensure!(
-            url.is_none() || !(has_home || self.local.docker) || self.purpose == Purpose::Backup,
+            !is_named_twice || self.purpose == Purpose::Backup,
             Usage(NAMED_TWICE.to_owned())
         );
+
         Ok(match url {
             _ if self.local.docker => Some(self.containers()?),
             Some(url) => Some(Target::Url { url: url.text }),
@@ -155,16 +167,18 @@ impl Search<'_> {
         })
     }
 
+    /// Finds the chain among those that consist of Docker containers.
     fn containers(&self) -> anyhow::Result<Target> {
         let network = LocalChain::network_of(self.local.home.as_deref(), self.sources)?;
         let mut chains = LocalChain::containers(network.as_deref())?;
         if self.purpose == Purpose::Backup && network.is_none() {
-            // A schedule must not move on to another chain while its own is down.
+            // A scheduled backup must not switch to another chain while its own chain is down.
             chains.retain(LocalChain::is_default_network);
         } else if chains.iter().any(LocalChain::is_running) {
             chains.retain(LocalChain::is_running);
         }
-        match only(chains)? {
+
+        match at_most_one(chains)? {
             Some(chain) => Ok(chain.into()),
             None => bail!(
                 "the registry's container is not running; start it with `axolotl up --docker`, or check DOCKER_NETWORK"
@@ -172,19 +186,22 @@ impl Search<'_> {
         }
     }
 
-    fn by_urls(&self) -> Found {
-        // On a replica's machine, REGISTRY_URL is meant for the nodes, and the socket needs no token.
+    fn by_urls(&self) -> StepResult {
+        // On the machine of a registry replica, prefer its data directory. REGISTRY_URL is meant
+        // for the nodes there, and the replica's control socket needs no token.
         if self.purpose == Purpose::Operate
             && self.get("AXOLOTL_REGISTRY").is_none()
             && (self.sources.config.is_none()
                 || self.get("DATA_DIR").as_ref().is_some_and(is_in_file))
-            && let Some(own) = self.data_dir()
+            && let Some(target) = self.data_dir()
         {
-            return Ok(Some(own));
+            return Ok(Some(target));
         }
+
         match self.urls() {
             [Some(url), _] => Ok(Some(Target::Url { url: url.text })),
-            // A node's or gateway's own file names a registry too, and its JSON-RPC is on this machine.
+            // Only a client's file must have both URLs. The file of a node or gateway also names a
+            // registry, but its JSON-RPC is on this machine.
             [None, Some(other)] if is_in_file(&other) && self.has_only_client_settings() => {
                 if is_default_url(&other.text) {
                     return self.by_ports([None, None]);
@@ -199,7 +216,8 @@ impl Search<'_> {
         }
     }
 
-    /// Returns the gateway of a client's file that has neither a registry nor its admin token.
+    /// Returns the gateway's URL from a client's settings file, if neither a registry nor an admin
+    /// token is configured.
     pub(super) fn lone_gateway(&self) -> Option<String> {
         let [None, Some(gateway)] = self.urls() else {
             return None;
@@ -210,7 +228,7 @@ impl Search<'_> {
         (is_alone && !is_default_url(&gateway.text)).then_some(gateway.text)
     }
 
-    /// Returns the roles of each key in the settings file.
+    /// Returns, for each key in the settings file, the roles that read the key.
     fn roles_in_file(&self) -> impl Iterator<Item = Vec<Role>> {
         let entries = self.sources.config.iter().flat_map(|file| &file.entries);
         entries.map(|entry| self.sources.catalogue.roles(&entry.name))
@@ -228,18 +246,20 @@ impl Search<'_> {
             .then_some(&file.path)
     }
 
+    /// Returns whether the settings file is a client's: it has a URL or an admin token, names no
+    /// home, and has only keys that clients read.
     fn has_only_client_settings(&self) -> bool {
-        let is_of_operator = ["AXOLOTL_REGISTRY", "AXOLOTL_RPC", "ADMIN_TOKEN_FILE"]
+        let has_url_or_token = ["AXOLOTL_REGISTRY", "AXOLOTL_RPC", "ADMIN_TOKEN_FILE"]
             .iter()
             .any(|name| self.get(name).as_ref().is_some_and(is_in_file));
-        is_of_operator
+        has_url_or_token
             && self
                 .roles_in_file()
                 .all(|roles| roles.contains(&Role::Client))
             && !self.get("AXOLOTL_HOME").as_ref().is_some_and(is_in_file)
     }
 
-    fn by_file(&self) -> Found {
+    fn by_file(&self) -> StepResult {
         let Some(file) = self
             .sources
             .config
@@ -249,29 +269,34 @@ impl Search<'_> {
             return Ok(None);
         };
         let in_file = |name| self.get(name).filter(is_in_file);
+
         if in_file("AXOLOTL_HOME").is_some()
             || (self.local.home.is_some() && self.home()?.remembers(&file.path))
         {
             return Ok(Some(self.home()?.into()));
         }
-        let mut started = running(false);
-        started.retain(|chain| chain.remembers(&file.path));
-        if started.len() == 1 && self.local.home.is_none() {
-            return Ok(started.pop().map(Into::into));
+
+        let mut started_with_file = running_chains(false);
+        started_with_file.retain(|chain| chain.remembers(&file.path));
+        if started_with_file.len() == 1 && self.local.home.is_none() {
+            return Ok(started_with_file.pop().map(Into::into));
         }
-        if let Some(own) = in_file("DATA_DIR").and_then(|_| self.data_dir()) {
-            return Ok(Some(own));
+
+        if let Some(target) = in_file("DATA_DIR").and_then(|_| self.data_dir()) {
+            return Ok(Some(target));
         }
-        // PORT is a node's too.
-        let is_of_registry = self.roles_in_file().any(|roles| roles == [Role::Registry])
+
+        // Nodes read PORT too, so it is the registry's port only if the file configures a registry.
+        let configures_registry = self.roles_in_file().any(|roles| roles == [Role::Registry])
             || self.sources.in_table(Role::Registry, "PORT").is_some();
         let registry =
-            in_file("REGISTRY_PORT").or_else(|| in_file("PORT").filter(|_| is_of_registry));
+            in_file("REGISTRY_PORT").or_else(|| in_file("PORT").filter(|_| configures_registry));
         let gateway = in_file("GATEWAY_PORT").or_else(|| {
             self.sources
                 .get(Role::Node, "RPC_PORT")
                 .filter(|port| is_in_file(port) && self.purpose == Purpose::Rpc)
         });
+
         let parse = |port: Value| {
             port.text
                 .trim()
@@ -287,25 +312,30 @@ impl Search<'_> {
         }
     }
 
-    fn by_variables(&self) -> Found {
+    fn by_variables(&self) -> StepResult {
         if self.purpose == Purpose::Operate
-            && let Some(own) = self.data_dir()
+            && let Some(target) = self.data_dir()
         {
-            return Ok(Some(own));
+            return Ok(Some(target));
         }
+
         if self.local.home.is_some() {
             let chain = self.home()?;
-            // At the default port, another user's or a forwarded chain may answer, as it did in earlier releases.
+            // A stopped chain does not claim the default port. For compatibility with earlier
+            // releases, another user's chain or a forwarded one may answer there.
             let has_own_port = self.purpose.ports(&chain)[0]
                 .is_some_and(|port| chain.is_running() || port != self.purpose.default_port());
             if has_own_port || self.purpose.needs_rights() {
                 return Ok(Some(chain.into()));
             }
         }
+
         if self.purpose == Purpose::Operate && self.get("DOCKER_NETWORK").is_some() {
             return self.containers().map(Some);
         }
-        // Kubernetes puts the URLs of services into variables of these names.
+
+        // Ignore a value that is not a port: Kubernetes puts the URLs of services into variables of
+        // these names.
         let port = |name| self.get(name)?.text.trim().parse().ok();
         match self
             .purpose
@@ -314,22 +344,29 @@ impl Search<'_> {
             [Some(port), _] if self.purpose == Purpose::Operate => {
                 self.by_ports([Some(port), None])
             }
-            // Other programs have variables of these names too.
+            // Other programs use these variables too, so the port counts only if a chain has it.
             [Some(port), _] if port != self.purpose.default_port() => {
-                Ok(self.holder(port, true).map(Into::into))
+                Ok(self.chain_at_port(port, true).map(Into::into))
             }
             _ => Ok(None),
         }
     }
 
-    fn by_ports(&self, [own, other]: [Option<u16>; 2]) -> Found {
-        let port = own.unwrap_or(self.purpose.default_port());
-        let Some(chain) = self.holder(port, false).or_else(|| self.holder(port, true)) else {
-            return Ok(Some(self.at_port(port)));
+    /// Finds the chain by the port of the service that the command calls. Fails if the chain at
+    /// that port contradicts the port that is configured for the other service.
+    fn by_ports(&self, [called_port, other_port]: [Option<u16>; 2]) -> StepResult {
+        let port = called_port.unwrap_or(self.purpose.default_port());
+        let Some(chain) = self
+            .chain_at_port(port, false)
+            .or_else(|| self.chain_at_port(port, true))
+        else {
+            return Ok(Some(self.target_at_port(port)));
         };
-        if let (Some(wanted), Some(found)) = (other, self.purpose.ports(&chain)[1]) {
+
+        if let (Some(wanted), Some(found)) = (other_port, self.purpose.ports(&chain)[1]) {
             // A chain may have further gateways, which belong to no home.
-            let is_further_gateway = || self.purpose != Purpose::Rpc && self.is_stray(wanted);
+            let is_further_gateway =
+                || self.purpose != Purpose::Rpc && self.is_open_without_chain(wanted);
             ensure!(
                 wanted == found || is_further_gateway(),
                 "the settings name a chain with port {wanted}, which is not running; port {port} belongs to another ({chain})"
@@ -338,17 +375,19 @@ impl Search<'_> {
         Ok(Some(chain.into()))
     }
 
-    fn holder(&self, port: u16, with_containers: bool) -> Option<LocalChain> {
-        let mut holders = running(with_containers)
+    /// Returns the running chain that serves this command at `port`.
+    fn chain_at_port(&self, port: u16, with_containers: bool) -> Option<LocalChain> {
+        running_chains(with_containers)
             .into_iter()
-            .filter(|chain| self.purpose.ports(chain)[0] == Some(port));
-        // Chains on different addresses may share a port.
-        holders.find(|chain| {
-            self.purpose.order(chain.registry, chain.gateway)[0]
-                .is_some_and(|address| address.ip() == self.host())
-        })
+            .filter(|chain| self.purpose.ports(chain)[0] == Some(port))
+            // Chains on different addresses may share a port.
+            .find(|chain| {
+                let [called_address, _] = self.purpose.order(chain.registry, chain.gateway);
+                called_address.is_some_and(|address| address.ip() == self.host())
+            })
     }
 
+    /// Returns the address at which to reach the settings file's `BIND_ADDR`, or else localhost.
     fn host(&self) -> IpAddr {
         let named = self
             .get("BIND_ADDR")
@@ -357,26 +396,29 @@ impl Search<'_> {
         named.map_or(Ipv4Addr::LOCALHOST.into(), asked_at)
     }
 
-    fn is_open(&self, port: u16) -> bool {
+    fn is_port_open(&self, port: u16) -> bool {
         TcpStream::connect_timeout(&(self.host(), port).into(), CONNECT_TIMEOUT).is_ok()
     }
 
-    fn at_port(&self, port: u16) -> Target {
+    fn target_at_port(&self, port: u16) -> Target {
         Target::Url {
             url: format!("http://{}", SocketAddr::new(self.host(), port)),
         }
     }
 
-    /// Whether a port of the other service is open, and no chain's.
-    fn is_stray(&self, port: u16) -> bool {
-        self.is_open(port)
-            && running(true)
+    /// Returns whether `port` is open, although no running chain has its other service there (the
+    /// service that the command does not call).
+    fn is_open_without_chain(&self, port: u16) -> bool {
+        self.is_port_open(port)
+            && running_chains(true)
                 .iter()
                 .all(|chain| self.purpose.ports(chain)[1] != Some(port))
     }
 
-    /// A default stays in force while its chain is down: another chain's health, or its funds, are no substitute.
-    fn by_default(&self) -> Found {
+    /// Returns the command's default chain, if there is a sign that it exists. The default applies
+    /// even while its chain is down, so that a command does not report the health, or use the
+    /// funds, of another chain.
+    fn by_default(&self) -> StepResult {
         let port = self.purpose.default_port();
         Ok(match self.purpose {
             // The default DATA_DIR of `registry serve`.
@@ -387,23 +429,30 @@ impl Search<'_> {
                 .filter(|chain| chain.registry.is_some())
                 .map(Into::into),
             Purpose::Rpc | Purpose::Read => {
-                self.holder(port, false).map(Into::into).or_else(|| {
-                    let is_down = |chain: LocalChain| {
-                        !chain.is_running() && self.purpose.ports(&chain)[0] == Some(port)
-                    };
-                    let has_standalone_node = || {
-                        self.purpose == Purpose::Read && self.is_stray(Purpose::Rpc.default_port())
-                    };
-                    let is_taken = self.urls()[1].is_some()
-                        || self.is_open(port)
-                        || has_standalone_node()
-                        || Path::new(SERVICE_DIRECTORY).exists()
-                        || self.local.home.is_some()
-                        || self.home().is_ok_and(is_down);
-                    is_taken.then(|| self.at_port(port))
+                self.chain_at_port(port, false).map(Into::into).or_else(|| {
+                    self.is_default_port_claimed(port)
+                        .then(|| self.target_at_port(port))
                 })
             }
         })
+    }
+
+    /// Returns whether a setting, a listener or an installed chain suggests that the command is
+    /// meant for the default `port`.
+    fn is_default_port_claimed(&self, port: u16) -> bool {
+        let is_stopped_at_port =
+            |chain: LocalChain| !chain.is_running() && self.purpose.ports(&chain)[0] == Some(port);
+        let has_standalone_node = || {
+            self.purpose == Purpose::Read && self.is_open_without_chain(Purpose::Rpc.default_port())
+        };
+        let has_url_of_other_service = self.urls()[1].is_some();
+
+        has_url_of_other_service
+            || self.is_port_open(port)
+            || has_standalone_node()
+            || Path::new(SERVICE_DIRECTORY).exists()
+            || self.local.home.is_some()
+            || self.home().is_ok_and(is_stopped_at_port)
     }
 }
 
@@ -412,12 +461,13 @@ fn is_default_url(url: &str) -> bool {
     [DEFAULT_REGISTRY_URL, DEFAULT_RPC_URL].contains(&url.trim_end_matches('/'))
 }
 
-/// Lists the chains that run. Asking Docker takes tens of milliseconds, and fails where there is none.
-fn running(with_containers: bool) -> Vec<LocalChain> {
+/// Lists the running chains. Containers are optional, because asking Docker takes tens of
+/// milliseconds. Errors from Docker are ignored, since it may not be installed.
+fn running_chains(with_containers: bool) -> Vec<LocalChain> {
     let mut chains = LocalChain::processes();
     if with_containers {
-        // An engine on another machine publishes its ports there.
-        let is_here = |chain: &LocalChain| {
+        // Probe the ports, because a Docker engine on another machine publishes them there.
+        let is_on_this_machine = |chain: &LocalChain| {
             chain
                 .registry
                 .iter()
@@ -428,17 +478,18 @@ fn running(with_containers: bool) -> Vec<LocalChain> {
             LocalChain::containers(None)
                 .into_iter()
                 .flatten()
-                .filter(is_here),
+                .filter(is_on_this_machine),
         );
     }
     chains
 }
 
-/// Returns the chain, if there is one; several are refused.
-fn only(mut chains: Vec<LocalChain>) -> Result<Option<LocalChain>, Usage> {
+/// Returns the only chain, or `None` if there is none. Fails if there are several.
+fn at_most_one(mut chains: Vec<LocalChain>) -> Result<Option<LocalChain>, Usage> {
     if chains.len() < 2 {
         return Ok(chains.pop());
     }
+
     let choices: Vec<String> = chains.iter().map(ToString::to_string).collect();
     Err(Usage(format!(
         "several chains run on this machine; name one:\n  {}",

@@ -1,7 +1,7 @@
 //! `axolotl maintenance`.
 //!
-//! It runs around reboots, when the registry may be starting or failing over. Both requests are idempotent, so unlike other
-//! commands it repeats them until the registry has decided.
+//! The command runs around reboots, when the registry may be starting or failing over. Its two
+//! requests are idempotent, so unlike other commands it retries until the registry has decided.
 
 use std::{path::Path, process::ExitCode, time::Duration};
 
@@ -58,14 +58,16 @@ fn seconds(text: &str) -> Result<u64, &'static str> {
         .ok_or("expected a time from 1 second to 7 days")
 }
 
-/// Starts or ends a maintenance, and waits until the zone can go, or is back.
+/// Starts or ends a maintenance, and waits until the zone can be switched off, or is back.
 ///
 /// # Errors
 /// When the registry refuses, or the result is not in force in time.
 pub async fn run(command: MaintenanceCommand, sources: &Sources) -> anyhow::Result<ExitCode> {
-    let (args, started) = (command.args(), Instant::now());
+    let args = command.args();
+    let started_at = Instant::now();
     let view = &args.operator.view;
     let target = view.chain.find(sources, Purpose::Operate)?;
+
     let (registry, decision) = match command.submit(&target, args.operator.timeout).await {
         Ok(decided) => decided,
         Err(error) => {
@@ -81,19 +83,21 @@ pub async fn run(command: MaintenanceCommand, sources: &Sources) -> anyhow::Resu
     if args.dry_run {
         output::note("Dry run: nothing is changed.");
     }
-    let remaining = VerbArgs {
+
+    // The time spent on submitting counts towards the timeout.
+    let wait_args = VerbArgs {
         no_wait: args.operator.no_wait || args.dry_run,
-        timeout: args.operator.timeout.saturating_sub(started.elapsed()),
+        timeout: args.operator.timeout.saturating_sub(started_at.elapsed()),
         ..args.operator.clone()
     };
     let operation = Operation {
-        args: &remaining,
+        args: &wait_args,
         target,
         registry,
     };
     let progress = match command {
-        MaintenanceCommand::Begin { .. } => beginning,
-        MaintenanceCommand::End(_) => ending,
+        MaintenanceCommand::Begin { .. } => progress_of_begin,
+        MaintenanceCommand::End(_) => progress_of_end,
     };
     operation
         .finish(&[decision], |status| {
@@ -115,7 +119,8 @@ impl MaintenanceCommand {
         target: &Target,
         timeout: Duration,
     ) -> anyhow::Result<(RegistryClient, Notice)> {
-        let (zone, dry_run) = (self.args().zone.clone(), self.args().dry_run);
+        let zone = self.args().zone.clone();
+        let dry_run = self.args().dry_run;
         let (path, body) = match *self {
             Self::Begin { duration_s, .. } => (
                 "/maintenance/begin",
@@ -127,7 +132,9 @@ impl MaintenanceCommand {
             ),
             Self::End(_) => ("/maintenance/end", json!(EndMaintenance { zone, dry_run })),
         };
-        let (started, mut shown) = (Instant::now(), String::new());
+
+        let started_at = Instant::now();
+        let mut last_printed_line = String::new();
         loop {
             let error = match self.args().operator.view.chain.operator(target) {
                 Ok(registry) => {
@@ -144,50 +151,55 @@ impl MaintenanceCommand {
                 Err(error) if may_start(target) => error,
                 Err(error) => return Err(error),
             };
-            if started.elapsed() >= timeout {
+            if started_at.elapsed() >= timeout {
                 return Err(error);
             }
+
             let line: String = error.to_string().lines().take(1).collect();
-            if line != shown {
+            if line != last_printed_line {
                 output::note(&format!("  waiting for the registry: {line}"));
-                shown = line;
+                last_printed_line = line;
             }
             sleep(PROGRESS_INTERVAL).await;
         }
     }
 }
 
+/// Returns whether a retry is pointless. A server error may pass, and so does the registry's wait
+/// for the nodes' heartbeats.
 fn is_final(refusal: &RegistryRefusal) -> bool {
     !refusal.code.is_server_error() && refusal.reason.as_deref() != Some(AWAITING_HEARTBEATS)
 }
 
-/// Whether a registry's control socket may still appear. A mistyped directory is not worth waiting for.
+/// Returns whether a local registry's control socket may still appear. The data directory must
+/// exist, so that the command does not wait on a mistyped path.
 fn may_start(target: &Target) -> bool {
     matches!(target, Target::Local(chain) if chain.data_dir().is_some_and(Path::is_dir))
 }
 
-fn beginning(zone: &Zone, found: Option<&MaintenanceStatus>) -> Progress {
-    let lost = |how| {
+fn progress_of_begin(zone: &Zone, maintenance: Option<&MaintenanceStatus>) -> Progress {
+    let reservation_lost = |how| {
         Progress::failed(format!(
             "the maintenance of zone {zone} {how}; do not switch the zone off"
         ))
     };
-    let Some(own) = found.filter(|found| found.zone == *zone) else {
-        return lost("was ended meanwhile");
+    let Some(own) = maintenance.filter(|maintenance| maintenance.zone == *zone) else {
+        return reservation_lost("was ended meanwhile");
     };
+
     match own.phase {
         MaintenancePhase::Preparing => waiting(own, "cannot be switched off yet"),
         MaintenancePhase::Ready => Progress::done(format!(
             "zone {zone} can be switched off until {}; afterwards run `axolotl maintenance end {zone}`",
             own.expires_at
         )),
-        MaintenancePhase::Ending => lost("was ended meanwhile"),
-        MaintenancePhase::Expired => lost("has expired"),
+        MaintenancePhase::Ending => reservation_lost("was ended meanwhile"),
+        MaintenancePhase::Expired => reservation_lost("has expired"),
     }
 }
 
-fn ending(zone: &Zone, found: Option<&MaintenanceStatus>) -> Progress {
-    match found {
+fn progress_of_end(zone: &Zone, maintenance: Option<&MaintenanceStatus>) -> Progress {
+    match maintenance {
         None => Progress::done("no zone is under maintenance".to_owned()),
         Some(other) if other.zone != *zone => Progress::done(format!(
             "zone {zone} is not under maintenance, but zone {} is",

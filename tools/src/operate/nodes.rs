@@ -52,7 +52,7 @@ pub struct Labels<A: Args> {
 }
 
 impl<A: Args> NodesCommand<A> {
-    /// Returns the nodes, with the method and the end of the path that is called for each.
+    /// Returns the nodes, and the HTTP method and path suffix of the request for each node.
     pub(crate) fn parts(&self) -> (&Labels<A>, Method, &'static str) {
         match self {
             Self::Drain(nodes) => (nodes, Method::POST, "/drain"),
@@ -66,6 +66,7 @@ impl<A: Args> NodesCommand<A> {
         }
     }
 
+    /// Sends one request for each node, and stops at the first failure.
     pub(crate) async fn send(&self, registry: &RegistryClient) -> anyhow::Result<Vec<Notice>> {
         let (nodes, method, action) = self.parts();
         let mut decisions = Vec::new();
@@ -76,7 +77,7 @@ impl<A: Args> NodesCommand<A> {
                 .and_then(|answer| answer.json())
             {
                 Ok(decision) => decisions.push(decision),
-                // What was done before the failure must not go unreported.
+                // Report the decisions about the earlier nodes too, because they stand.
                 Err(error) => bail!("{}{error:#}", messages(&decisions)),
             }
         }
@@ -93,33 +94,38 @@ impl NodesCommand<VerbArgs> {
             .map(NodeId::as_str)
             .collect::<Vec<_>>()
             .join(", ");
+
         match self {
-Self::Remove(_) => operation.confirm(&format!("This removes {names} from the chain. A node that the registry created loses its key and its data; \
+            Self::Remove(_) => operation.confirm(&format!("This removes {names} from the chain. A node that the registry created loses its key and its data; \
                  `axolotl nodes drain` keeps both."))?,
-Self::Prune { .. } => operation.confirm(&format!("This deletes the data of {names} permanently."))?,
-_ => {}
-}
+            Self::Prune { .. } => {
+                operation.confirm(&format!("This deletes the data of {names} permanently."))?;
+            }
+            _ => {}
+        }
+
         let decisions = self.send(&operation.registry).await?;
         let progress = |status: &StatusResponse| {
-            let mut result = "";
+            let mut reached_state = "";
             for label in labels {
-                let is_reached;
-                (result, is_reached) = self.goal(status, label);
+                let (goal_state, is_reached) = self.goal(status, label);
                 if !is_reached {
-                    return Progress::pending(format!("{label} is not {result} yet"));
+                    return Progress::pending(format!("{label} is not {goal_state} yet"));
                 }
+                reached_state = goal_state;
             }
-            Progress::done(format!("{result} {names}"))
+            Progress::done(format!("{reached_state} {names}"))
         };
         operation.finish(&decisions, progress).await
     }
 
-    /// Returns what a node is to become, and whether it has.
+    /// Returns the name of the state that a node should reach, and whether the node has reached it.
     fn goal(&self, status: &StatusResponse, label: &NodeId) -> (&'static str, bool) {
         let node = status.nodes.get(label);
         let has_seat = node.is_some_and(|node| node.role == Role::Validator);
         let is_down =
             node.is_none_or(|node| matches!(node.state, NodeState::Stopped | NodeState::Failed));
+
         match self {
             Self::Drain(_) => ("drained", !has_seat && is_down),
             Self::Start(_) => ("started", node.is_some_and(|node| node.is_healthy)),
@@ -137,7 +143,7 @@ _ => {}
                     .iter()
                     .all(|data| data.node != *label),
             ),
-            // The registry answers after the kill.
+            // The registry answers only after the kill, so there is nothing to wait for.
             Self::Kill(_) => ("killed", true),
         }
     }

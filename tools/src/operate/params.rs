@@ -82,7 +82,8 @@ pub(crate) fn request(
     })
 }
 
-/// Has the registry sign a change, or without one a cancellation. Returns its decision and the record's number.
+/// Asks the registry to sign a change, or a cancellation if `request` is `None`. Returns the
+/// registry's decision and the epoch of the signed record.
 pub(crate) async fn send(
     registry: &RegistryClient,
     request: Option<&ParamsRequest>,
@@ -114,6 +115,8 @@ pub async fn run(args: ParamsArgs, sources: &Sources) -> anyhow::Result<ExitCode
         ParamsCommand::Cancel(args) => (args, None),
     };
     let operation = Operation::new(&flags, sources)?;
+
+    // Confirm the changes that could lock accounts out of the chain.
     if let Some(roles) = request
         .as_ref()
         .and_then(|request| request.new_values.administrator_changes())
@@ -126,15 +129,17 @@ pub async fn run(args: ParamsArgs, sources: &Sources) -> anyhow::Result<ExitCode
     {
         account_rules::confirm(&operation, contract, sources).await?;
     }
+
     let (decision, epoch) = send(&operation.registry, request.as_ref()).await?;
     if let Ok(status) = operation.registry.status().await {
         for warning in status.params.iter().flat_map(|params| &params.warnings) {
             output::note(&format!("warning: {}", warning.message));
         }
-        proposals::caveat(&status)
-            .into_iter()
-            .for_each(output::note);
+        if let Some(caveat) = proposals::caveat(&status) {
+            output::note(caveat);
+        }
     }
+
     let is_withdrawal = decision
         .field("why")
         .is_some_and(|why| why["data"]["change"] == json!(ParamsChange::Withdraw));
@@ -147,66 +152,50 @@ pub async fn run(args: ParamsArgs, sources: &Sources) -> anyhow::Result<ExitCode
         .await
 }
 
+/// Returns the progress of the record of `epoch`, which holds `request`, or else a cancellation.
 fn progress(status: &StatusResponse, epoch: Epoch, request: Option<&ParamsRequest>) -> Progress {
-    let own = status
+    let own_proposal = status
         .governance_proposals
         .iter()
         .find(|proposal| proposal.epoch == epoch);
-    if let Some(own) = own.filter(|own| {
-        own.state == GovernanceProposalState::Withdrawn
-            || (own.state == GovernanceProposalState::Void && own.waits_for.is_some())
-    }) {
-        return Progress::failed(format!("proposal {own}"));
+    let failed_proposal = own_proposal.filter(|proposal| {
+        proposal.state == GovernanceProposalState::Withdrawn
+            || (proposal.state == GovernanceProposalState::Void && proposal.waits_for.is_some())
+    });
+    if let Some(proposal) = failed_proposal {
+        return Progress::failed(format!("proposal {proposal}"));
     }
-    // The registry signs the record again, with a higher number, if another one is carried in its place.
+
+    // Accept a later epoch too: if a block carries another record in this one's place, the registry
+    // signs this record again with a higher epoch.
     let Some(params) = status
         .params
         .as_ref()
         .filter(|params| params.last_change_epoch >= Some(epoch))
     else {
-        let pending = status
-            .params
-            .as_ref()
-            .and_then(|params| params.pending_record.as_ref());
-        let line = pending.map_or("waiting for a block".to_owned(), ToString::to_string);
-        return Progress::pending(
-            match status
-                .governance_proposals
-                .first()
-                .filter(|proposal| proposal.state.is_open())
-            {
-                Some(GovernanceProposalStatus {
-                    state,
-                    approved_by,
-                    waits_for,
-                    ..
-                }) => {
-                    let why = waits_for
-                        .as_ref()
-                        .map(|why| format!("; {why}"))
-                        .unwrap_or_default();
-                    format!("{state} (approvals: {}{why}); {line}", approved_by.len())
-                }
-                None => line,
-            },
-        );
+        return Progress::pending(describe_pending_record(status));
     };
     let Some(request) = request else {
         return Progress::done("a block has carried the cancellation".to_owned());
     };
-    // Values do not show who administers, so a record that was issued again must be in force itself.
-    let last = status
+
+    // The parameters do not show who the administrators are, so they cannot confirm such a change.
+    // If the record was issued again, the new record itself must be in force.
+    let latest_proposal = status
         .governance_proposals
         .iter()
         .find(|proposal| proposal.epoch >= epoch);
     if request.new_values.administrator_changes().is_some()
-        && own.is_none()
-        && last.is_some_and(|last| last.state != GovernanceProposalState::InForce)
+        && own_proposal.is_none()
+        && latest_proposal
+            .is_some_and(|proposal| proposal.state != GovernanceProposalState::InForce)
     {
         return Progress::failed(
             "the change was cancelled or replaced; see `axolotl status`".to_owned(),
         );
     }
+
+    // Parameters include the change if applying it again leaves them as they are.
     match &params.scheduled_params {
         Some(next) if next.params.updated(&request.new_values) == next.params => {
             let line = format!(
@@ -228,6 +217,35 @@ fn progress(status: &StatusResponse, epoch: Epoch, request: Option<&ParamsReques
     }
 }
 
+/// Describes what a record that no block has carried yet is waiting for.
+fn describe_pending_record(status: &StatusResponse) -> String {
+    let pending_record = status
+        .params
+        .as_ref()
+        .and_then(|params| params.pending_record.as_ref());
+    let line = pending_record.map_or("waiting for a block".to_owned(), ToString::to_string);
+
+    let open_proposal = status
+        .governance_proposals
+        .first()
+        .filter(|proposal| proposal.state.is_open());
+    let Some(GovernanceProposalStatus {
+        state,
+        approved_by,
+        waits_for,
+        ..
+    }) = open_proposal
+    else {
+        return line;
+    };
+
+    let why = waits_for
+        .as_ref()
+        .map(|why| format!("; {why}"))
+        .unwrap_or_default();
+    format!("{state} (approvals: {}{why}); {line}", approved_by.len())
+}
+
 /// Returns the parameters in a status.
 pub(crate) fn of(status: &StatusResponse) -> anyhow::Result<&ParamsStatus> {
     status.params.as_deref().context(
@@ -241,6 +259,7 @@ pub(crate) fn show(status: &StatusResponse, is_json: bool) -> anyhow::Result<Str
     if is_json {
         return Ok(serde_json::to_string_pretty(params)? + "\n");
     }
+
     let mut text = String::new();
     for (param, value) in params.in_force.entries() {
         writeln!(text, "{:23}{value}", param.to_string())?;
@@ -259,6 +278,7 @@ pub(crate) fn outlook(params: &ParamsStatus, head: Height) -> anyhow::Result<Str
             next.activation_height
         )?;
     }
+
     if let Some(pending) = &params.pending_record {
         writeln!(text, "{pending}")?;
         if pending.change == ParamsChange::Withdraw {
@@ -269,6 +289,7 @@ pub(crate) fn outlook(params: &ParamsStatus, head: Height) -> anyhow::Result<Str
             )?;
         }
     }
+
     for warning in &params.warnings {
         writeln!(text, "warning: {}", warning.message)?;
     }

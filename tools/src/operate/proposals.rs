@@ -1,4 +1,4 @@
-//! What the commands that propose or withdraw say about the life cycle.
+//! Reports the progress of governance proposals, for the commands that make or withdraw them.
 
 use std::{fmt::Write as _, time::Duration};
 
@@ -12,10 +12,10 @@ use tokio::time::{Instant, sleep};
 
 use super::{POLL_INTERVAL, Progress, Stage};
 
-/// Time for a block to carry a withdrawal that needs no change delay.
+/// How long to wait for a block to carry a withdrawal that needs no change delay.
 const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Returns the number of the record that the registry has signed.
+/// Returns the epoch of the record that the registry has signed.
 pub(super) fn epoch_of(decision: &Notice) -> anyhow::Result<Epoch> {
     decision
         .field("epoch")
@@ -24,22 +24,25 @@ pub(super) fn epoch_of(decision: &Notice) -> anyhow::Result<Epoch> {
         .context("the registry named no epoch")
 }
 
-/// Returns how far the record with this number is, if it is a withdrawal. Those are not listed themselves.
+/// Returns the progress of the record of `epoch`, if that record is a withdrawal. The status does
+/// not list withdrawals, so the progress is read from the proposal that precedes the record.
 pub(super) fn withdrawal(status: &StatusResponse, epoch: Epoch) -> Option<Progress> {
-    let meant = status
+    let withdrawn = status
         .governance_proposals
         .iter()
         .find(|proposal| proposal.epoch <= epoch)
         .filter(|proposal| proposal.epoch < epoch)?;
-    // A block may carry one that the withdrawn proposal had replaced.
+
+    // A block may have carried an earlier proposal that the withdrawn one had replaced.
     let carried = status.governance_proposals.iter().find(|other| {
-        other.predecessor_epoch == meant.predecessor_epoch
+        other.predecessor_epoch == withdrawn.predecessor_epoch
             && other.epoch < epoch
             && other.state == GovernanceProposalState::InForce
     });
-    let meant = carried.unwrap_or(meant);
-    let line = format!("proposal {meant}");
-    Some(match meant.state {
+    let proposal = carried.unwrap_or(withdrawn);
+
+    let line = format!("proposal {proposal}");
+    Some(match proposal.state {
         GovernanceProposalState::Withdrawn | GovernanceProposalState::Void => Progress::done(line),
         GovernanceProposalState::InForce => {
             Progress::failed(format!("the withdrawal came too late: {line}"))
@@ -50,14 +53,14 @@ pub(super) fn withdrawal(status: &StatusResponse, epoch: Epoch) -> Option<Progre
 
 /// Returns a line for the newest proposal, and for each earlier one that a block could still carry.
 pub(crate) fn lines(proposals: &[GovernanceProposalStatus]) -> impl Iterator<Item = String> {
-    let shown = proposals
+    proposals
         .iter()
         .enumerate()
-        .filter(|(place, proposal)| *place == 0 || proposal.state.is_open());
-    shown.map(|(_, proposal)| format!("Proposal {proposal}"))
+        .filter(|(index, proposal)| *index == 0 || proposal.state.is_open())
+        .map(|(_, proposal)| format!("Proposal {proposal}"))
 }
 
-/// Returns what a proposal that was just signed still needs, apart from a block.
+/// Returns a note for the operator if the newest proposal needs more than a block to take effect.
 pub(super) fn caveat(status: &StatusResponse) -> Option<&'static str> {
     let open = status
         .governance_proposals
@@ -68,6 +71,7 @@ pub(super) fn caveat(status: &StatusResponse) -> Option<&'static str> {
             "This is only a proposal, and too few validators report to this registry: they are down, or follow another one.",
         );
     }
+
     matches!(
         open.state,
         GovernanceProposalState::Proposed | GovernanceProposalState::IssuedAgain
@@ -75,12 +79,14 @@ pub(super) fn caveat(status: &StatusResponse) -> Option<&'static str> {
     .then_some("This is only a proposal so far; `axolotl status` shows what it waits for.")
 }
 
-/// Describes a decision and the proposals that it concerns, once a withdrawal has had a moment to become final.
+/// Describes a decision and the proposals that it concerns. If the decision is a withdrawal, first
+/// waits briefly for it to become final.
 pub(crate) async fn report(
     registry: &RegistryClient,
     decision: &Notice,
 ) -> anyhow::Result<(String, StatusResponse)> {
-    let (epoch, deadline) = (epoch_of(decision)?, Instant::now() + WITHDRAWAL_TIMEOUT);
+    let epoch = epoch_of(decision)?;
+    let deadline = Instant::now() + WITHDRAWAL_TIMEOUT;
     let status = loop {
         let status = registry
             .status()
@@ -91,6 +97,7 @@ pub(crate) async fn report(
             .iter()
             .flat_map(|params| &params.pending_record)
             .any(|pending| pending.delay_without_approval_s > 0);
+
         match withdrawal(&status, epoch) {
             Some(Progress {
                 stage: Stage::Failed,
@@ -103,15 +110,17 @@ pub(crate) async fn report(
             _ => break super::await_nodes(registry, status).await,
         }
     };
+
     let mut text = format!("{decision}\n");
     for line in lines(&status.governance_proposals) {
         writeln!(text, "{line}")?;
     }
-    if status
+
+    let is_withdrawing = status
         .governance_proposals
         .iter()
-        .any(|proposal| proposal.state == GovernanceProposalState::Withdrawing)
-    {
+        .any(|proposal| proposal.state == GovernanceProposalState::Withdrawing);
+    if is_withdrawing {
         text.push_str("Validators drop a withdrawn or replaced proposal on receipt. That is final once a block carries another record.\n");
     }
     if let Some(caveat) = caveat(&status) {

@@ -34,7 +34,8 @@ pub struct RecoverArgs {
 /// Accepts data loss, and waits until the chain has a quorum again.
 ///
 /// # Errors
-/// When no recovery waits for this decision, it is not confirmed, or the registry refuses it.
+/// When no recovery waits for this decision, the operator does not confirm, or the registry
+/// refuses.
 pub async fn run(args: RecoverArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
     let approvals = read_approvals(args.approvals.as_deref())?;
     let operation = Operation::new(&args.operator, sources)?;
@@ -46,7 +47,8 @@ pub async fn run(args: RecoverArgs, sources: &Sources) -> anyhow::Result<ExitCod
         bail!("the registry reports no lost quorum, so nothing was changed; see `axolotl status`");
     };
 
-    // The question below would promise that the chain continues.
+    // Fail early if the owners' approvals are missing, because the question below would wrongly
+    // promise that the chain continues.
     if let Some(advice) = &recovery.advice
         && advice.code == OWNERS_MISSING
         && approvals.is_empty()
@@ -59,6 +61,7 @@ pub async fn run(args: RecoverArgs, sources: &Sources) -> anyhow::Result<ExitCod
     operation.confirm(&format!("Epoch {epoch}: {}\nThe chain will continue from {} of its {} validators; the highest block reported is {}. Finalised blocks \
          that the survivors lack are lost with their transactions, and the chain records this permanently. To avoid that, get {} validators \
          running with their disks.", recovery.summary.message, recovery.survivor_count, recovery.validator_count, status.height, recovery.quorum))?;
+
     let request = RecoverRequest {
         epoch_in_force: epoch,
         accept_data_loss: args.accept_data_loss,
@@ -66,6 +69,7 @@ pub async fn run(args: RecoverArgs, sources: &Sources) -> anyhow::Result<ExitCod
         approvals,
     };
     let decision = decide(&operation.registry, "/recover", Some(json!(request))).await?;
+
     let progress = |status: &StatusResponse| match &status.recovery {
         Some(recovery) => Progress::pending(recovery.summary.message.clone()),
         None if status.consensus_possible => Progress::done(format!(
@@ -90,6 +94,7 @@ async fn accept_lost_history(
         bail!("the registry reports no lost history, so nothing was changed; see `axolotl status`");
     };
     let blocks = BlockRanges::deserialize(blocks)?;
+
     let archived = warning.and_then(|warning| warning.field("archived"));
     let archived = archived.map(BlockRanges::deserialize).transpose()?;
     let alternative = archived.map_or_else(String::new, |archived| {
@@ -99,14 +104,11 @@ async fn accept_lost_history(
     operation.confirm(&format!(
         "No running node holds {blocks}. Their transactions, receipts and logs stay unavailable, and no check or alert will report that any more.{alternative}"
     ))?;
-    let decision = decide(
-        &operation.registry,
-        "/history/loss",
-        Some(json!(HistoryLoss {
-            lost_blocks: blocks
-        })),
-    )
-    .await?;
+
+    let request = HistoryLoss {
+        lost_blocks: blocks,
+    };
+    let decision = decide(&operation.registry, "/history/loss", Some(json!(request))).await?;
     let done =
         |_: &StatusResponse| Progress::done("the missing blocks are no longer reported".to_owned());
     operation.finish(&[decision], done).await

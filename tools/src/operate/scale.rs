@@ -42,27 +42,27 @@ pub async fn run(args: ScaleArgs<VerbArgs>, sources: &Sources) -> anyhow::Result
     let operation = Operation::new(&args.operator, sources)?;
     let decision = args.send(&operation.registry).await?;
     let progress = |status: &StatusResponse| match args.validators {
-        Some(wanted) => validators(status, wanted),
-        None => observers(status, args.observers.unwrap_or_default()),
+        Some(wanted) => validator_progress(status, wanted),
+        None => observer_progress(status, args.observers.unwrap_or_default()),
     };
     operation.finish(&[decision], progress).await
 }
 
-fn validators(status: &StatusResponse, wanted: usize) -> Progress {
+fn validator_progress(status: &StatusResponse, wanted: usize) -> Progress {
     if status.target_nodes != wanted {
         return Progress::failed(format!(
             "the target was changed to {} meanwhile",
             status.target_nodes
         ));
     }
-    let seated = status
+
+    let validators = status
         .nodes
         .values()
         .filter(|node| node.role == Role::Validator);
-    let (seats, voting) = (
-        seated.clone().count(),
-        seated.filter(|node| node.voting).count(),
-    );
+    let seats = validators.clone().count();
+    let voting = validators.filter(|node| node.voting).count();
+
     if seats == wanted && voting == wanted && status.consensus_possible {
         return Progress::done(format!(
             "the validator set has size {wanted}, and its quorum is {}",
@@ -74,21 +74,24 @@ fn validators(status: &StatusResponse, wanted: usize) -> Progress {
     ))
 }
 
-fn observers(status: &StatusResponse, wanted: usize) -> Progress {
+fn observer_progress(status: &StatusResponse, wanted: usize) -> Progress {
     let observers = &status.observers;
     let line = format!(
         "healthy observers: {}, target: {}",
         observers.healthy_count, observers.desired_count
     );
-    let managed = status.nodes.values().filter(|node| {
+    let healthy_managed = status.nodes.values().filter(|node| {
         node.role == Role::Observer && node.is_managed_by_registry && node.is_healthy
     });
+
     if observers.requested_by_operator != wanted {
         Progress::failed(format!(
             "the number was changed to {} meanwhile",
             observers.requested_by_operator
         ))
-    } else if observers.healthy_count >= wanted && managed.count() <= observers.desired_count {
+    } else if observers.healthy_count >= wanted
+        && healthy_managed.count() <= observers.desired_count
+    {
         Progress::done(line)
     } else {
         Progress::pending(line)

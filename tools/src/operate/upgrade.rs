@@ -91,6 +91,7 @@ pub async fn run(args: UpgradeArgs, sources: &Sources) -> anyhow::Result<ExitCod
         UpgradeCommand::Resume(flags) => (flags, "/upgrade/resume", UpgradePhase::Completed),
         UpgradeCommand::Abort(flags) => (flags, "/upgrade/abort", UpgradePhase::RolledBack),
     };
+
     let operation = Operation::new(&flags, sources)?;
     let decision = decide(&operation.registry, path, None).await?;
     operation
@@ -101,6 +102,7 @@ pub async fn run(args: UpgradeArgs, sources: &Sources) -> anyhow::Result<ExitCod
 async fn start(args: &StartArgs<VerbArgs>, sources: &Sources) -> anyhow::Result<ExitCode> {
     let operation = Operation::new(&args.operator, sources)?;
     let mut args = args.clone();
+
     let status = operation.registry.status().await?;
     let runs_processes = status
         .nodes
@@ -109,11 +111,13 @@ async fn start(args: &StartArgs<VerbArgs>, sources: &Sources) -> anyhow::Result<
     if let (Target::Local(_), Some(release)) = (&operation.target, &mut args.release)
         && runs_processes
     {
-        // The registry has another working directory.
+        // The release is the path of a binary. Make it absolute, because the registry has another
+        // working directory.
         *release = std::path::absolute(Path::new(&sources.expand(release).0))?
             .to_string_lossy()
             .into_owned();
     }
+
     let decision = args.send(&operation.registry).await?;
     operation
         .finish(&[decision], |status| {

@@ -21,25 +21,28 @@ use crate::files;
 const METHOD: &str = "axolotl_getReceiptProof";
 const METHOD_NOT_FOUND: i64 = ErrorKind::MethodNotFound as i64;
 
-/// Saves the proof of a final transaction. A proof that does not verify against its own genesis is not saved, since the node may
-/// be gone by the time somebody checks it.
+/// Saves the proof of a final transaction. A proof that does not verify against its own genesis is
+/// not saved, since the node may be gone by the time somebody checks the proof.
 pub(crate) async fn save(
     node: &JsonRpc,
     hash: B256,
     trusted: Option<TrustedBlock>,
     path: &Path,
 ) -> anyhow::Result<()> {
-    // An earlier proof may be irreplaceable. Pipes and devices lose nothing.
+    // Never overwrite a regular file: it may hold an earlier, irreplaceable proof. Writing to a
+    // pipe or device loses nothing.
     ensure!(
         !path.is_file(),
         "cannot write {}: it must not exist yet; specify another file",
         path.display()
     );
+
     let spinner = output::spinner("fetching the proof");
     let fetched = fetch(node, hash, trusted).await;
     spinner.finish_and_clear();
     let mut bytes = serde_json::to_vec(&fetched?)?;
     bytes.push(b'\n');
+
     let receipt = ReceiptProof::parse(&bytes)
         .and_then(|proof| receipt_proof::verify(&proof, proof.claimed_genesis(), trusted))
         .with_context(|| {
@@ -53,39 +56,43 @@ pub(crate) async fn save(
         "{} sent the proof of another transaction; ask another node with --rpc",
         node.name()
     );
+
     files::replace(path, &bytes).with_context(|| format!("cannot write {}", path.display()))
 }
 
+/// Fetches all pages of a proof, and joins them.
 async fn fetch(
     node: &JsonRpc,
     hash: B256,
     trusted: Option<TrustedBlock>,
 ) -> anyhow::Result<ReceiptProof> {
-    let first = ProofQuery {
+    let first_query = ProofQuery {
         trusted_block: trusted.map(|block| block.height),
         ..ProofQuery::default()
     };
-    let mut proof = page(node, hash, first).await?;
+    let mut proof = fetch_page(node, hash, first_query).await?;
+
     let mut added_bytes = 0;
-    while let Some(next) = proof.next_page_query {
-        let more = page(node, hash, next).await?;
+    while let Some(query) = proof.next_page_query {
+        let page = fetch_page(node, hash, query).await?;
         ensure!(
-            more.next_page_query != Some(next),
+            page.next_page_query != Some(query),
             "{} repeats a page of the proof; ask another node with --rpc",
             node.name()
         );
-        added_bytes += serde_json::to_vec(&more)?.len();
+
+        added_bytes += serde_json::to_vec(&page)?.len();
         ensure!(
             added_bytes <= MAX_PROOF_BYTES,
             "the proof is larger than {} MiB, which no verifier accepts",
             MAX_PROOF_BYTES >> 20
         );
-        proof.append(more);
+        proof.append(page);
     }
     Ok(proof)
 }
 
-async fn page(node: &JsonRpc, hash: B256, query: ProofQuery) -> anyhow::Result<ReceiptProof> {
+async fn fetch_page(node: &JsonRpc, hash: B256, query: ProofQuery) -> anyhow::Result<ReceiptProof> {
     let url = node.name();
     match node.get(METHOD, json!([hash, query])).await {
         Ok(Some(page)) => Ok(page),

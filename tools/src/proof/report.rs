@@ -1,4 +1,4 @@
-//! The verdict on a valid proof, for people.
+//! The human-readable report on a valid proof.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -11,11 +11,13 @@ use axolotl_ledger::amount::ether;
 
 /// Formats what was proven, and then what had to be assumed.
 pub(super) fn render(receipt: &VerifiedReceipt, trusted: Option<TrustedBlock>) -> String {
-    let outcome = match receipt.success {
-        true => "succeeded",
-        false => "FAILED (it was reverted, and its gas is paid)",
+    let outcome = if receipt.success {
+        "succeeded"
+    } else {
+        "FAILED (it was reverted, and its gas is paid)"
     };
     let time = UNIX_EPOCH.checked_add(Duration::from_secs(receipt.timestamp));
+
     let mut lines = vec![
         (
             "Verified",
@@ -36,7 +38,7 @@ pub(super) fn render(receipt: &VerifiedReceipt, trusted: Option<TrustedBlock>) -
     }
     lines.extend([
         ("Gas used", receipt.gas_used.to_string()),
-        ("Logs", counted(receipt.logs.len())),
+        ("Logs", format_count(receipt.logs.len())),
         (
             "Block",
             format!("{} ({})", receipt.height, receipt.block_hash),
@@ -46,6 +48,7 @@ pub(super) fn render(receipt: &VerifiedReceipt, trusted: Option<TrustedBlock>) -
             time.map_or(receipt.timestamp.to_string(), time_text),
         ),
     ]);
+
     match &receipt.finality_evidence {
         Some(finality) => lines.extend(finality_facts(finality)),
         None => lines.push((
@@ -54,12 +57,14 @@ pub(super) fn render(receipt: &VerifiedReceipt, trusted: Option<TrustedBlock>) -
         )),
     }
     if let Some(TrustedBlock { height, .. }) = trusted {
-        let link = match receipt.is_ancestor_of_trusted_block {
-            true => "parent hashes link the receipt's block up to it",
-            false => "the receipt's block is NOT proven to be its ancestor",
+        let link = if receipt.is_ancestor_of_trusted_block {
+            "parent hashes link the receipt's block up to it"
+        } else {
+            "the receipt's block is NOT proven to be its ancestor"
         };
         lines.push(("Trusted block", format!("{height}; {link}")));
     }
+
     if receipt.trust_assumptions.is_empty() {
         lines.push(("Assumes", "only the trusted block".to_owned()));
     }
@@ -69,6 +74,7 @@ pub(super) fn render(receipt: &VerifiedReceipt, trusted: Option<TrustedBlock>) -
             .iter()
             .map(|assumed| ("Assumes", assumed.to_string())),
     );
+
     table::facts(&lines)
 }
 
@@ -79,9 +85,10 @@ fn finality_facts(finality: &FinalityEvidence) -> [(&'static str, String); 3] {
             .iter()
             .map(|member| member.node_id.as_str()),
     );
-    let adoption = match finality.was_adopted_by_recovery {
-        true => ", whose recovery adopted the block",
-        false => "",
+    let adoption = if finality.was_adopted_by_recovery {
+        ", whose recovery adopted the block"
+    } else {
+        ""
     };
     let signers = format!(
         "{} ({} of {} validators of epoch {}{adoption})",
@@ -90,17 +97,18 @@ fn finality_facts(finality: &FinalityEvidence) -> [(&'static str, String); 3] {
         finality.validator_count,
         finality.epoch
     );
+
     [
         (
             "Chain",
             format!("{}, genesis {}", finality.chain_id, finality.genesis_hash),
         ),
         ("Signers", signers),
-        ("Epoch changes", counted(finality.epoch_changes.len())),
+        ("Epoch changes", format_count(finality.epoch_changes.len())),
     ]
 }
 
-fn counted(count: usize) -> String {
+fn format_count(count: usize) -> String {
     match count {
         0 => "none".to_owned(),
         _ => format!("{count}, listed by --json"),

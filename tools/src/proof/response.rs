@@ -12,9 +12,9 @@ struct Response<'a> {
     error: Option<IgnoredAny>,
 }
 
-/// Returns the result of a JSON-RPC response, also as the only one of a batch, and any other text
-/// as it is.
-pub(super) fn unwrapped(text: &str) -> Result<&str, ProofError> {
+/// Returns the `result` if `text` is a JSON-RPC response, or a batch with a single response. Fails
+/// for a list of another length, and returns any other text unchanged.
+pub(super) fn extract_proof(text: &str) -> Result<&str, ProofError> {
     if !text.trim_start().starts_with('[') {
         return result_in(text);
     }
@@ -32,11 +32,13 @@ pub(super) fn unwrapped(text: &str) -> Result<&str, ProofError> {
     Err(ProofError::Malformed { detail })
 }
 
+/// Returns the `result` of a JSON-RPC response, or `text` itself if it is no such response.
 fn result_in(text: &str) -> Result<&str, ProofError> {
     let response = serde_json::from_str::<Response<'_>>(text).ok();
     let Some(response) = response.filter(|response| response.jsonrpc.is_some()) else {
         return Ok(text);
     };
+
     let detail = match (response.result, response.error) {
         (Some(result), _) => return Ok(result.get()),
         (None, Some(_)) => "it is a JSON-RPC response with an error",

@@ -1,4 +1,4 @@
-//! `axolotl registry adopt`.
+//! `axolotl registry adopt`: builds a new registry store for an existing chain.
 
 use std::path::PathBuf;
 
@@ -46,12 +46,13 @@ pub struct AdoptArgs {
 impl AdoptArgs {
     /// Returns the file of the authority key.
     pub fn key_path(&self) -> PathBuf {
-        let file = self.authority_key_file.clone();
-        file.unwrap_or_else(|| self.data_dir.join("authority_key"))
+        self.authority_key_file
+            .clone()
+            .unwrap_or_else(|| self.data_dir.join("authority_key"))
     }
 }
 
-/// Creates the store; returns what the command prints.
+/// Creates the store, and returns the text to print.
 pub(super) fn run(args: &AdoptArgs) -> anyhow::Result<String> {
     let password = password::of_keys(args.key_password_file.as_deref())?;
     let data_dir = &args.data_dir;
@@ -60,6 +61,7 @@ pub(super) fn run(args: &AdoptArgs) -> anyhow::Result<String> {
         records: args.records.as_deref(),
         restart: args.restart.as_deref(),
     };
+
     let document = match (args.signing.command(), &args.authority_key) {
         (Some(command), _) => {
             adopt_outside(data_dir, &args.genesis, command.public(), credentials)?
@@ -74,10 +76,12 @@ pub(super) fn run(args: &AdoptArgs) -> anyhow::Result<String> {
         )?,
         (None, None) => bail!("specify the authority key with --authority-key"),
     };
+
     if let Some(restart) = &args.restart {
         adopt_restart(&args.data_dir, &document, restart)?;
     }
     adopt_records(data_dir, credentials.records(&document)?)?;
+
     Ok(format!(
         "{} now holds a store for chain {} (genesis {}); start it with `axolotl registry serve`\n",
         args.data_dir.display(),

@@ -1,4 +1,5 @@
-//! The older spellings of the commands in [`crate::operate`]. They print the registry's decision, and never ask.
+//! Hidden aliases under `axolotl registry` for the commands in [`crate::operate`]. An alias prints
+//! the registry's decision, and never asks for confirmation.
 
 use std::time::Duration;
 
@@ -17,8 +18,9 @@ use crate::operate::{
     upgrade::{self, UpgradeCommand},
 };
 
-/// Time for a block to carry a record that waits for nothing else. The chain may make blocks only once a minute.
-const CARRIED_TIMEOUT: Duration = Duration::from_secs(90);
+/// How long to wait for a block to include an epoch record that needs no approval or delay. The
+/// chain may produce only one block a minute.
+const RECORD_INCLUSION_TIMEOUT: Duration = Duration::from_secs(90);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Commands that are now at the top level.
@@ -47,25 +49,22 @@ pub struct JsonArgs {
     operator: OperatorArgs,
 }
 
-/// Runs a command; returns what it prints.
+/// Runs a command, and returns the text to print.
 pub(super) async fn run(alias: Alias, sources: &Sources) -> anyhow::Result<String> {
     let post =
         async |operator: OperatorArgs, path| decide(&operator.connect(sources)?, path, None).await;
+
     let decision = match alias {
         Alias::Scale(args) => args.send(&args.operator.connect(sources)?).await,
         Alias::Nodes(command) => {
-            return Ok(messages(
-                &command
-                    .send(&command.parts().0.operator.connect(sources)?)
-                    .await?,
-            ));
+            let registry = command.parts().0.operator.connect(sources)?;
+            let decisions = command.send(&registry).await?;
+            return Ok(messages(&decisions));
         }
         Alias::Params(command) => return run_params(command, sources).await,
         Alias::Upgrade(UpgradeCommand::Status(args)) => {
-            return upgrade::show(
-                &args.operator.connect(sources)?.status().await?,
-                args.output.json,
-            );
+            let status = args.operator.connect(sources)?.status().await?;
+            return upgrade::show(&status, args.output.json);
         }
         Alias::Upgrade(UpgradeCommand::Start(args)) => {
             args.send(&args.operator.connect(sources)?).await
@@ -77,17 +76,16 @@ pub(super) async fn run(alias: Alias, sources: &Sources) -> anyhow::Result<Strin
     Ok(messages(&[decision?]))
 }
 
-/// A change returns once a block has carried its record, or that waits for people or the change delay.
+/// Runs a `params` command. After a change, waits until a block includes the change's epoch record,
+/// unless the record has to wait for approvals or for the change delay.
 async fn run_params(
     command: ParamsCommand<JsonArgs, JsonArgs>,
     sources: &Sources,
 ) -> anyhow::Result<String> {
     let (args, request) = match command {
         ParamsCommand::Show(args) => {
-            return params::show(
-                &args.operator.connect(sources)?.status().await?,
-                args.output.json,
-            );
+            let status = args.operator.connect(sources)?.status().await?;
+            return params::show(&status, args.output.json);
         }
         ParamsCommand::Set {
             values,
@@ -96,37 +94,44 @@ async fn run_params(
         } => (args, Some(params::request(&values, height)?)),
         ParamsCommand::Cancel(args) => (args, None),
     };
+
     let registry = args.operator.connect(sources)?;
-    let (signed, epoch) = params::send(&registry, request.as_ref()).await?;
-    let unknown = || {
+    let (decision, epoch) = params::send(&registry, request.as_ref()).await?;
+    let outcome_unknown = || {
         format!(
             "{}; `axolotl params` says whether it took effect",
-            signed.message
+            decision.message
         )
     };
-    let deadline = Instant::now() + CARRIED_TIMEOUT;
+
+    let deadline = Instant::now() + RECORD_INCLUSION_TIMEOUT;
     let status = loop {
-        let status = registry.status().await.with_context(unknown)?;
-        let params = params::of(&status).with_context(unknown)?;
-        if params.last_change_epoch >= Some(epoch)
-            || params.pending_record.as_ref().is_some_and(|pending| {
-                pending.needs_approval || pending.delay_without_approval_s > 0
-            })
-        {
+        let status = registry.status().await.with_context(outcome_unknown)?;
+        let params = params::of(&status).with_context(outcome_unknown)?;
+        let is_included = params.last_change_epoch >= Some(epoch);
+        let awaits_approval_or_delay = params
+            .pending_record
+            .as_ref()
+            .is_some_and(|pending| pending.needs_approval || pending.delay_without_approval_s > 0);
+        if is_included || awaits_approval_or_delay {
             break status;
         }
+
         ensure!(
             Instant::now() < deadline,
             "no block has carried the record within {} s: {}",
-            CARRIED_TIMEOUT.as_secs(),
-            unknown()
+            RECORD_INCLUSION_TIMEOUT.as_secs(),
+            outcome_unknown()
         );
         sleep(POLL_INTERVAL).await;
     };
+
     if args.output.json {
         return params::show(&status, true);
     }
-    let (params, mut text) = (params::of(&status)?, messages(&[signed]));
+
+    let params = params::of(&status)?;
+    let mut text = messages(&[decision]);
     if params.pending_record.is_none() && params.scheduled_params.is_none() {
         text.push_str("done: a block has carried the record\n");
     }

@@ -37,8 +37,8 @@ use rustix::process::geteuid;
 use super::flags::{HealthArgs, OperatorArgs};
 use crate::snapshot::genesis_of;
 
-/// Timeout for the answer of a registry that lives.
-const TIMEOUT: Duration = Duration::from_secs(5);
+/// How long `restore` waits for an answer when it checks whether the registry is still running.
+const LIVENESS_PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Arguments of `backup` and `restore`.
 #[derive(Debug, Args)]
@@ -53,7 +53,7 @@ pub struct BackUpArgs {
     pub operator: OperatorArgs,
 }
 
-/// Reads a copy of a registry's store, by way of a new directory.
+/// Reads a copy of a registry's store by restoring the copy into `directory`, which must be new.
 pub(crate) fn load_copy(copy: &StoreCopy, directory: &Path) -> anyhow::Result<StoreContents> {
     Store::restore(directory, copy)?;
     Ok(Store::open(directory)?.load()?)
@@ -64,7 +64,7 @@ pub(crate) fn read_password(args: &BackUpArgs) -> anyhow::Result<Password> {
     password::read(path).with_context(|| format!("--password-file {}", path.display()))
 }
 
-/// Writes a back-up of the registry in a data directory; returns what the command prints.
+/// Backs up the registry whose data directory `args` names, and returns the text to print.
 ///
 /// # Errors
 /// When there is no registry, its store or key cannot be read, or the file cannot be written.
@@ -79,11 +79,15 @@ pub async fn back_up(args: &BackUpArgs, sources: &Sources) -> anyhow::Result<Str
         "{}: no registry found; specify its directory with --data-dir",
         data_dir.display()
     );
+
+    // A running registry locks its store, and a replica's store is in etcd. In both cases, ask the
+    // registry for the copy.
     let store = match (!is_replica).then(|| Store::inspect(&directory, Store::copy)) {
         Some(Ok(copy)) => copy,
         Some(Err(error)) if !error.is_in_use() => return Err(error.into()),
         _ => args.operator.connect(sources)?.read("/backup").await?,
     };
+
     let authority = secrets.authority()?;
     ensure!(
         store.authority == Some(authority.public()),
@@ -94,7 +98,9 @@ pub async fn back_up(args: &BackUpArgs, sources: &Sources) -> anyhow::Result<Str
         AuthorityKey::Here(key) => Some(key),
         AuthorityKey::Outside(_) => None,
     };
-    // A replica that was given only the key has no file, or an old one.
+
+    // Take the newest appointment: on a replica that was given only the key, the appointment file
+    // is missing or outdated.
     let appointment = [
         store.appointment()?,
         read_appointment(&appointment_path(data_dir))?,
@@ -102,8 +108,9 @@ pub async fn back_up(args: &BackUpArgs, sources: &Sources) -> anyhow::Result<Str
     .into_iter()
     .flatten()
     .max_by_key(|appointment| appointment.authority_generation);
+
     let bytes = encrypted(&password, key, appointment, store, None);
-    // A bare name has no directory that could be synced.
+    // Use an absolute path, because a bare file name has no parent directory to sync.
     let file = std::path::absolute(&args.file)?;
     replace(&file, 0o600, &bytes)?;
     Ok(format!(
@@ -113,7 +120,7 @@ pub async fn back_up(args: &BackUpArgs, sources: &Sources) -> anyhow::Result<Str
     ))
 }
 
-/// What an archive holds of a registry.
+/// The parts of a backup archive that are needed to restore a registry.
 pub struct ArchivedRegistry {
     /// The registry's encrypted backup.
     pub(crate) backup: Vec<u8>,
@@ -124,7 +131,9 @@ pub struct ArchivedRegistry {
 
 /// Writes an archive's genesis to a file.
 type WriteGenesis = Box<dyn Fn(&Path) -> anyhow::Result<()>>;
-/// Opens the archive that a command names; `None` if it names a file. The modules for archives build on this one.
+
+/// Opens the archive that a command names, or returns `None` if the command names a backup file.
+/// The caller supplies this function, because the archive modules depend on this module.
 pub type OpenArchive = fn(&BackUpArgs, &Sources) -> anyhow::Result<Option<ArchivedRegistry>>;
 
 impl fmt::Debug for ArchivedRegistry {
@@ -133,32 +142,38 @@ impl fmt::Debug for ArchivedRegistry {
     }
 }
 
-/// Makes the data directory of a registry from an archive, or else from the file in `args`; returns what the command prints.
+/// Creates a registry's data directory from `archive`, or else from the backup file in `args`.
+/// Returns the text to print.
 ///
 /// # Errors
-/// When the back-up cannot be read, the registry lives, or the directory holds another one.
+/// When the backup cannot be read, its registry is still running, or the directory holds another
+/// registry.
 pub async fn restore(
     args: &BackUpArgs,
     archive: Option<ArchivedRegistry>,
 ) -> anyhow::Result<String> {
     let name = || args.file.display().to_string();
-    let opened = match &archive {
+    let decrypted = match &archive {
         Some(archive) => registry_backup::decrypt(&archive.password, &archive.backup),
         None => {
             let bytes = fs::read(&args.file).with_context(name)?;
             registry_backup::decrypt(&read_password(args)?, &bytes)
         }
     };
-    let (authority, json) = opened.with_context(name)?;
+    let (authority, json) = decrypted.with_context(name)?;
     let contents: Contents = serde_json::from_slice(&json).with_context(name)?;
-    let public = authority.as_ref().map(KeyPair::public);
-    let public = public.or(contents.store.authority);
-    let public = public.with_context(|| format!("{}: it names no authority", name()))?;
-    refuse_living(&args.operator.at, &public).await?;
+
+    let public_key = authority
+        .as_ref()
+        .map(KeyPair::public)
+        .or(contents.store.authority)
+        .with_context(|| format!("{}: it names no authority", name()))?;
+    ensure_not_running(&args.operator.at, &public_key).await?;
 
     let data_dir = &args.operator.secrets.token.data_dir;
-    let owner = create(data_dir)?;
-    set_aside_unused(data_dir, public)?;
+    let owner = create_private_dir(data_dir)?;
+    set_aside_unused(data_dir, public_key)?;
+
     let key_file = args.operator.secrets.key_path();
     let password = password::of_keys(args.operator.secrets.key_password_file.as_deref())?;
     let password = password.as_ref().map(|password| password.as_str());
@@ -168,8 +183,9 @@ pub async fn restore(
         install_large_genesis(data_dir, genesis.path())?;
     }
     install(data_dir, &key_file, authority.as_ref(), password, &contents)?;
+
     let store_dir = store::directory(data_dir);
-    for made in [
+    for restored_path in [
         &store_dir,
         &store::counter_file(&store_dir),
         &key_file,
@@ -177,8 +193,9 @@ pub async fn restore(
         &data_dir.join(GENESIS_FILE),
         &data_dir.join(SUMMARY_FILE),
     ] {
-        give(made, &owner);
+        transfer_ownership(restored_path, &owner);
     }
+
     let age = Duration::from_secs(wall_ms().saturating_sub(contents.made_ms) / 1_000);
     Ok(format!(
         "{} now contains the registry as it was {} ago. Start it with `axolotl up` or `axolotl registry serve`. Nodes \
@@ -202,7 +219,7 @@ pub(crate) fn install_large_genesis(data_dir: &Path, genesis: &Path) -> anyhow::
     Ok(())
 }
 
-/// Writes key, appointment and store of a backup into a data directory. `password` encrypts the key.
+/// Writes a backup's key, appointment and store into a data directory. `password` encrypts the key.
 pub(crate) fn install(
     data_dir: &Path,
     key_file: &Path,
@@ -212,60 +229,71 @@ pub(crate) fn install(
 ) -> anyhow::Result<()> {
     if let Some(authority) = authority {
         write_key(key_file, authority, password)?;
-        // A key that was there before stays: it must be the same.
+        // An existing key file is not overwritten, so check that it holds the same key.
         load_or_make_key(key_file, password, Some(authority.public()))?;
     }
     if let Some(appointment) = &contents.appointment {
         let text = serde_json::to_vec_pretty(appointment)?;
         write_if_absent(&appointment_path(data_dir), 0o644, &text)?;
     }
-    // The store comes last: once it is there, the command is refused.
+
+    // Write the store last: once it exists, an interrupted restore cannot be repeated.
     Ok(Store::restore(
         &store::directory(data_dir),
         &contents.store,
     )?)
 }
 
-/// Makes the data directory, for its owner alone. Returns the owner: that of the directory if it is there, else of the
-/// nearest one above it. An administrator who restores as root must not keep the registry from the service that runs it.
-fn create(data_dir: &Path) -> anyhow::Result<Metadata> {
+/// Creates the data directory, accessible only to its owner.
+///
+/// Returns metadata that identifies the owner: that of the directory if it exists already, or else
+/// of its nearest existing ancestor. Otherwise an administrator who restores as root would lock the
+/// registry's service account out of its files.
+fn create_private_dir(data_dir: &Path) -> anyhow::Result<Metadata> {
     let name = || data_dir.display().to_string();
     let path = std::path::absolute(data_dir).with_context(name)?;
-    let there = path.ancestors().find(|dir| dir.exists());
-    let there = there.with_context(name)?;
-    let owner = fs::metadata(there).with_context(name)?;
-    let made = fs::DirBuilder::new()
+    let nearest_existing = path
+        .ancestors()
+        .find(|dir| dir.exists())
+        .with_context(name)?;
+    let owner = fs::metadata(nearest_existing).with_context(name)?;
+
+    fs::DirBuilder::new()
         .recursive(true)
         .mode(0o700)
-        .create(&path);
-    made.with_context(name)?;
-    for made in path.ancestors().take_while(|dir| *dir != there) {
-        give(made, &owner);
+        .create(&path)
+        .with_context(name)?;
+    for created_dir in path.ancestors().take_while(|dir| *dir != nearest_existing) {
+        transfer_ownership(created_dir, &owner);
     }
     Ok(owner)
 }
 
-/// Gives a file, or a directory with all that is in it, to an owner, where it belongs to the user of this process. Only
-/// root can give files away; for others the file is theirs, as before. Links are not followed.
-fn give(path: &Path, owner: &Metadata) {
-    let Ok(made) = fs::symlink_metadata(path) else {
+/// Recursively transfers the files at `path` that belong to this process's user to `owner`, without
+/// following symbolic links. Failures are ignored, because only root can change a file's owner.
+fn transfer_ownership(path: &Path, owner: &Metadata) {
+    let Ok(metadata) = fs::symlink_metadata(path) else {
         return;
     };
-    if made.uid() == geteuid().as_raw() {
+
+    if metadata.uid() == geteuid().as_raw() {
         let _ = lchown(path, Some(owner.uid()), Some(owner.gid()));
     }
-    if made.is_dir() {
+    if metadata.is_dir() {
         let entries = fs::read_dir(path).into_iter().flatten();
         for entry in entries.flatten() {
-            give(&entry.path(), owner);
+            transfer_ownership(&entry.path(), owner);
         }
     }
 }
 
-/// Refuses to restore a registry that answers. One at another address is found by the nodes, which refuse the copy.
-async fn refuse_living(at: &HealthArgs, authority: &PublicKey) -> anyhow::Result<()> {
-    let url = format!("http://{}", SocketAddr::new(at.addr, at.port));
-    let registry = RegistryClient::new(url.parse()?, Trust::System, None)?.with_timeout(TIMEOUT);
+/// Fails if the registry of `authority` may still be running at `address`. If it runs elsewhere,
+/// the nodes notice, and refuse the restored copy.
+async fn ensure_not_running(address: &HealthArgs, authority: &PublicKey) -> anyhow::Result<()> {
+    let url = format!("http://{}", SocketAddr::new(address.addr, address.port));
+    let registry = RegistryClient::new(url.parse()?, Trust::System, None)?
+        .with_timeout(LIVENESS_PROBE_TIMEOUT);
+
     let answer = match registry.get("/membership").await {
         Ok(answer) => answer,
         Err(error)
@@ -280,8 +308,9 @@ async fn refuse_living(at: &HealthArgs, authority: &PublicKey) -> anyhow::Result
         }
         Err(_) => return Ok(()),
     };
-    let living = registry.whole(answer).await?.json::<MembershipResponse>();
-    if living.is_ok_and(|living| living.authority_key == *authority) {
+
+    let membership = registry.whole(answer).await?.json::<MembershipResponse>();
+    if membership.is_ok_and(|membership| membership.authority_key == *authority) {
         bail!("the registry in the backup is alive at {url}; nothing was restored");
     }
     Ok(())

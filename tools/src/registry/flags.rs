@@ -55,19 +55,20 @@ impl TokenArgs {
             .unwrap_or_else(|| self.data_dir.join("admin_token"))
     }
 
-    /// Whether a data directory or a token is named, or the default directory exists.
+    /// Returns whether a data directory or token file is named, or the default directory exists.
     pub(super) fn is_given(&self, sources: &Sources) -> bool {
         sources.get(Role::Registry, "DATA_DIR").is_some()
             || self.data_dir.exists()
             || self.admin_token_file.is_some()
     }
 
-    /// Uses the data directory of a chain that was found.
+    /// Switches to the data directory and admin token of `target`, if that is a local chain with a
+    /// data directory.
     pub(super) fn follow(&mut self, target: &Target) {
         if let Target::Local(chain) = target
-            && let Some(found) = chain.data_dir()
+            && let Some(data_dir) = chain.data_dir()
         {
-            found.clone_into(&mut self.data_dir);
+            data_dir.clone_into(&mut self.data_dir);
             self.admin_token_file = chain.admin_token_file();
         }
     }
@@ -127,6 +128,7 @@ pub struct RemoteArgs {
 }
 
 impl OperatorArgs {
+    /// Converts these flags to the form in which the top-level commands locate a chain.
     fn chain(&self) -> ChainArgs {
         let own_ca = Some(self.secrets.token.data_dir.join("ca.pem")).filter(|file| file.is_file());
         ChainArgs {
@@ -140,46 +142,60 @@ impl OperatorArgs {
         }
     }
 
-    /// Whether `--home` or `--docker` was given.
+    /// Returns whether `--home` or `--docker` was given.
     pub(super) fn names_local_chain(&self, sources: &Sources) -> bool {
         self.local.docker || is_flag(sources, "AXOLOTL_HOME")
     }
 
-    /// Finds the chain. Where these flags name a registry, they keep the order that they have always had.
+    /// Finds the chain. Its registry is the first of these that applies:
+    ///
+    /// 1. The URL in `--registry`.
+    /// 2. The result of the top-level commands' search, if a local chain is named or nothing here
+    ///    points to a registry.
+    /// 3. The registry whose control socket is in the data directory.
+    /// 4. The URL in `AXOLOTL_REGISTRY` or `REGISTRY_URL`, if the address is the default.
+    /// 5. The address in `--addr` and `--port`.
     pub(super) fn find(&self, sources: &Sources) -> anyhow::Result<Target> {
-        let (remote, token) = (&self.remote, &self.secrets.token);
-        let is_named = remote.registry.is_some()
+        let remote = &self.remote;
+        let token = &self.secrets.token;
+        let flags_name_registry = remote.registry.is_some()
             || ["DATA_DIR", "PORT", "HEALTH_ADDR"]
                 .iter()
                 .any(|name| is_flag(sources, name));
         anyhow::ensure!(
-            !(is_named && self.names_local_chain(sources)),
+            !(flags_name_registry && self.names_local_chain(sources)),
             Usage(NAMED_TWICE.to_owned())
         );
+
         if let Some(urls) = &remote.registry {
             return Ok(Target::Url { url: urls.reveal() });
         }
-        let address = SocketAddr::new(self.at.addr, self.at.port);
 
-        let has_port = sources
+        let address = SocketAddr::new(self.at.addr, self.at.port);
+        let is_default_address = address == DEFAULT_ADDRESS;
+        let should_use_configured_port = sources
             .get(Role::Client, "REGISTRY_PORT")
             .is_some_and(|port| port.source != Source::Variable)
             && !token.data_dir.exists();
-        if self.names_local_chain(sources)
-            || (!is_named && address == DEFAULT_ADDRESS && (has_port || !token.is_given(sources)))
-        {
+        let should_search = self.names_local_chain(sources)
+            || (!flags_name_registry
+                && is_default_address
+                && (should_use_configured_port || !token.is_given(sources)));
+        if should_search {
             return self.chain().find(sources, Purpose::Operate);
         }
+
         if control_socket::find(&token.data_dir).is_ok() {
             return Ok(LocalChain::in_data_dir(&token.data_dir).into());
         }
-        let variable = remote
+
+        let url_from_env = remote
             .registry_of_tools
             .as_ref()
             .or(remote.registry_of_nodes.as_ref());
         Ok(Target::Url {
-            url: variable
-                .filter(|_| address == DEFAULT_ADDRESS)
+            url: url_from_env
+                .filter(|_| is_default_address)
                 .cloned()
                 .unwrap_or_else(|| format!("http://{address}")),
         })
@@ -187,24 +203,28 @@ impl OperatorArgs {
 
     /// Returns a client with an operator's rights.
     pub(super) fn connect(&self, sources: &Sources) -> anyhow::Result<RegistryClient> {
-        let (target, token) = (self.find(sources)?, self.secrets.token.path());
+        let target = self.find(sources)?;
+        let token_file = self.secrets.token.path();
         anyhow::ensure!(
-            matches!(target, Target::Local(_)) || token.try_exists().unwrap_or(true),
+            matches!(target, Target::Local(_)) || token_file.try_exists().unwrap_or(true),
             "{}: there is no admin token for {target}; specify it with --admin-token-file, or name a chain on this machine with \
              --home, --docker or --data-dir",
-            token.display()
+            token_file.display()
         );
+
         self.chain().operator(&target)
     }
 
     /// Returns the secrets of the chain's registry.
     pub(super) fn secrets(&self, sources: &Sources) -> anyhow::Result<SecretArgs> {
-        let (mut secrets, target) = (self.secrets.clone(), self.find(sources)?);
+        let mut secrets = self.secrets.clone();
+        let target = self.find(sources)?;
+        let is_in_container = matches!(&target, Target::Local(chain) if chain.data_dir().is_none());
         anyhow::ensure!(
-            !matches!(&target, Target::Local(chain) if chain.data_dir().is_none())
-                || secrets.authority_key_file.is_some(),
+            !is_in_container || secrets.authority_key_file.is_some(),
             "this command needs the registry's files; run it in the container: docker exec registry axolotl registry …"
         );
+
         secrets.token.follow(&target);
         Ok(secrets)
     }
@@ -213,22 +233,24 @@ impl OperatorArgs {
 impl SecretArgs {
     /// Returns the file of the authority key.
     pub fn key_path(&self) -> PathBuf {
-        let file = self.authority_key_file.clone();
-        file.unwrap_or_else(|| self.token.data_dir.join("authority_key"))
+        self.authority_key_file
+            .clone()
+            .unwrap_or_else(|| self.token.data_dir.join("authority_key"))
     }
 
-    /// Reads the authority key, unless it lies behind a program.
+    /// Returns the external signing command if one is configured, or else reads the authority key.
     ///
     /// # Errors
-    /// When there is none, or it cannot be read.
+    /// When the key file is missing or cannot be read.
     pub fn authority(&self) -> anyhow::Result<AuthorityKey> {
         if let Some(command) = self.signing.command() {
             return Ok(AuthorityKey::Outside(command));
         }
+
         let path = self.key_path();
         let password = of_keys(self.key_password_file.as_deref())?;
-        let key = read_key(&path, password.as_ref().map(|password| password.as_str()))?;
-        let key = key.with_context(|| format!("{}: there is no authority key", path.display()))?;
+        let key = read_key(&path, password.as_ref().map(|password| password.as_str()))?
+            .with_context(|| format!("{}: there is no authority key", path.display()))?;
         Ok(AuthorityKey::Here(key))
     }
 }

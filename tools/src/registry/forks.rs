@@ -1,8 +1,9 @@
-//! `axolotl registry forks`.
+//! `axolotl registry forks`: shows, schedules or cancels the activation of an Ethereum fork.
 
 use std::fmt::Write as _;
 
 use anyhow::Context;
+use axolotl_client::registry::RegistryClient;
 use axolotl_common::{Fork, ForkActivation, Height};
 use axolotl_service::user_file;
 use axolotl_settings::Sources;
@@ -30,22 +31,27 @@ pub struct ForksArgs {
     pub operator: OperatorArgs,
 }
 
-/// Runs the command; returns what it prints.
+/// Runs the command, and returns the text to print.
 pub(super) async fn run(args: &ForksArgs, sources: &Sources) -> anyhow::Result<String> {
     let registry = args.operator.connect(sources)?;
     let (method, body) = match (args.fork, args.height.map(Height)) {
         (Some(fork), Some(height)) => (Method::POST, Some(json!(ForkActivation { fork, height }))),
         _ if args.cancel => (Method::DELETE, None),
-        _ => {
-            let status = registry.status().await?;
-            let forks = status.forks.context("the genesis is not formed yet")?;
-            let mut text = format!("the chain follows {}\n", forks.in_force);
-            if let Some(next) = forks.next_activation {
-                writeln!(text, "next: {next}; the head is {}", status.height)?;
-            }
-            return Ok(text);
-        }
+        _ => return describe_forks(&registry).await,
     };
+
     let decision = registry.command(method, "/forks", body).await?.json()?;
     Ok(proposals::report(&registry, &decision).await?.0)
+}
+
+/// Describes the fork in force, and the next activation if there is one.
+async fn describe_forks(registry: &RegistryClient) -> anyhow::Result<String> {
+    let status = registry.status().await?;
+    let forks = status.forks.context("the genesis is not formed yet")?;
+
+    let mut text = format!("the chain follows {}\n", forks.in_force);
+    if let Some(next) = forks.next_activation {
+        writeln!(text, "next: {next}; the head is {}", status.height)?;
+    }
+    Ok(text)
 }

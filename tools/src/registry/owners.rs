@@ -1,4 +1,5 @@
-//! The operator's commands about the owners of the seats.
+//! The operator's commands that propose changes to the owners: the organisations that decide which
+//! nodes may take their seats in the validator set.
 
 use axolotl_client::output;
 use axolotl_common::{
@@ -122,24 +123,25 @@ impl OwnersCommand {
     }
 }
 
-/// Runs a command; returns what it prints.
+/// Runs a command, and returns the text to print.
 pub(super) async fn run(command: OwnersCommand, sources: &Sources) -> anyhow::Result<String> {
     let (change, operator) = command.into_parts();
     let registry = operator.connect(sources)?;
     let decision = decide(&registry, "/owners", Some(json!(change))).await?;
     let (mut text, status) = proposals::report(&registry, &decision).await?;
-    let (n, rules) = (
-        status.target_nodes,
-        [QuorumRule::Byzantine, QuorumRule::Majority],
-    );
+
+    // The status gives only the size of the quorum, so infer the rule from that size.
+    let validator_count = status.target_nodes;
+    let rules = [QuorumRule::Byzantine, QuorumRule::Majority];
     if let OwnerChange::SetFaultModel { model } = change
         && let Some(rule) = rules
             .into_iter()
-            .find(|rule| rule.quorum(n) == status.quorum)
-        && let Some(warning) = model.warning(rule, n)
+            .find(|rule| rule.quorum(validator_count) == status.quorum)
+        && let Some(warning) = model.warning(rule, validator_count)
     {
         output::note(&format!("warning: {warning}"));
     }
+
     if change != OwnerChange::Withdraw {
         text.push_str(
             "This takes effect once the owners of more than two thirds of the seats approve it: `axolotl owner changes`\n",

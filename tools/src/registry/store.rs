@@ -1,4 +1,5 @@
-//! `axolotl registry store …`: creates, moves and recovers a store in etcd, and changes the authority of any store.
+//! `axolotl registry store …`: creates, moves and recovers a registry's store in etcd, and changes
+//! the authority key of a store in etcd or on disk.
 
 mod appoint;
 
@@ -37,7 +38,7 @@ use tokio_util::sync::CancellationToken;
 use super::flags::SecretArgs;
 
 /// How long a command waits for the leases of killed replicas to expire.
-const VACATE_TIMEOUT: Duration = LEASE_TTL.saturating_mul(3);
+const REPLICA_EXIT_TIMEOUT: Duration = LEASE_TTL.saturating_mul(3);
 
 /// Commands about a store.
 #[derive(Debug, Subcommand)]
@@ -95,7 +96,7 @@ impl StoreCommandArgs {
     }
 }
 
-/// Runs a command; returns what it prints.
+/// Runs a command, and returns the text to print.
 pub(crate) async fn run(command: &StoreCommand) -> anyhow::Result<String> {
     match command {
         StoreCommand::Init(args) => init(&args.etcd()?, &args.secrets).await,
@@ -105,35 +106,41 @@ pub(crate) async fn run(command: &StoreCommand) -> anyhow::Result<String> {
     }
 }
 
+/// Creates the store of a new chain in etcd. Does nothing if this registry's store exists.
 async fn init(etcd: &Etcd, args: &SecretArgs) -> anyhow::Result<String> {
     let data_dir = &args.token.data_dir;
-    let found = Store::shared(SharedTables::load(etcd).await?);
-    match found.check_usable() {
+    let existing_store = Store::shared(SharedTables::load(etcd).await?);
+    match existing_store.check_usable() {
         Err(StoreError::Missing { .. }) => {}
         usable => usable?,
     }
-    if let Some(authority) = found.authority()? {
-        let own = args.authority().ok().map(|key| key.public());
+
+    if let Some(authority) = existing_store.authority()? {
+        let own_key = args.authority().ok().map(|key| key.public());
         ensure!(
-            own == Some(authority),
+            own_key == Some(authority),
             "{etcd} already holds the store of authority {authority}, whose key is not here; choose another prefix"
         );
         return Ok(format!("{etcd} already holds this registry's store.\n"));
     }
-    let local = store::directory(data_dir);
+
+    let local_store_dir = store::directory(data_dir);
+    let is_data_dir_unused = !witness::path(data_dir).exists()
+        && (!local_store_dir.is_dir() || Store::open_any(&local_store_dir)?.is_vacant()?);
     ensure!(
-        !witness::path(data_dir).exists()
-            && (!local.is_dir() || Store::open_any(&local)?.is_vacant()?),
+        is_data_dir_unused,
         "{} belongs to an existing chain, for which `init` would start a second one; check STORE_URL, or use `axolotl registry \
          store move --to etcd`",
         data_dir.display()
     );
-    let authority = provide_secrets(args)?;
+
+    let authority = create_missing_secrets(args)?;
     exclusively(etcd, move |store| {
         let mut store = store.prepare()?;
         Ok(store.write(&StoreWrite::Authority(authority))?)
     })
     .await?;
+
     Ok(format!(
         "Created the store {etcd} for authority {authority}.\nGive every replica a copy of {} and {}, and start each with \
          `axolotl registry serve`.\n",
@@ -142,12 +149,13 @@ async fn init(etcd: &Etcd, args: &SecretArgs) -> anyhow::Result<String> {
     ))
 }
 
-/// Creates the authority key and the admin token where they are missing.
-fn provide_secrets(args: &SecretArgs) -> anyhow::Result<PublicKey> {
+/// Creates the authority key and the admin token if they are missing. Returns the public key.
+fn create_missing_secrets(args: &SecretArgs) -> anyhow::Result<PublicKey> {
     if !args.token.path().exists() {
         create_data_dir(&args.token.data_dir)?;
     }
     read_or_make_bearer_token(&args.token.path(), TokenFormat::Admin)?;
+
     if let Some(command) = args.signing.command() {
         return Ok(command.public());
     }
@@ -156,9 +164,11 @@ fn provide_secrets(args: &SecretArgs) -> anyhow::Result<PublicKey> {
     Ok(load_or_make_key(&args.key_path(), password, None)?.public())
 }
 
+/// Moves the store between the data directory and etcd, and disables the source.
 async fn move_store(etcd: &Etcd, args: &SecretArgs, to: StoreHome) -> anyhow::Result<String> {
     let data_dir = &args.token.data_dir;
     let directory = store::directory(data_dir);
+
     match to {
         StoreHome::Etcd => {
             ensure!(
@@ -166,21 +176,22 @@ async fn move_store(etcd: &Etcd, args: &SecretArgs, to: StoreHome) -> anyhow::Re
                 "{}: no registry found; specify its directory with --data-dir",
                 data_dir.display()
             );
-            // A restored or adopted registry has none yet, and replicas create none.
+            // A restored or adopted registry has no admin token yet, and replicas never create one.
             read_or_make_bearer_token(&args.token.path(), TokenFormat::Admin)?;
         }
-        // Without the key, no registry could start here.
         StoreHome::Local => {
-            let found = Store::shared(SharedTables::load(etcd).await?).authority()?;
-            let own = args.authority()?.public();
+            // Without the store's authority key, no registry could start in this data directory.
+            let stored_key = Store::shared(SharedTables::load(etcd).await?).authority()?;
+            let own_key = args.authority()?.public();
             ensure!(
-                found.is_none_or(|found| found == own),
+                stored_key.is_none_or(|key| key == own_key),
                 "the store {etcd} belongs to another authority key than {}",
                 args.key_path().display()
             );
             create_data_dir(data_dir)?;
         }
     }
+
     let _lock = WitnessFile::open(data_dir)?;
     let mut local = Store::open_any(&directory)?;
     if to == StoreHome::Etcd && local.check_usable().is_ok() {
@@ -191,12 +202,15 @@ async fn move_store(etcd: &Etcd, args: &SecretArgs, to: StoreHome) -> anyhow::Re
         StoreHome::Local => Ok(transfer(&mut shared, &mut local)?),
     })
     .await?;
+
     let data_dir_name = data_dir.display();
     if to == StoreHome::Etcd {
         return Ok(format!(
             "Moved the store from {data_dir_name} to {etcd}. Start the registry with STORE_URL set.\n"
         ));
     }
+
+    // Remove the witness file, which marks the data directory as a replica's.
     let witness = witness::path(data_dir);
     match fs::remove_file(&witness) {
         Err(error) if error.kind() != ErrorKind::NotFound => {
@@ -208,21 +222,26 @@ async fn move_store(etcd: &Etcd, args: &SecretArgs, to: StoreHome) -> anyhow::Re
     }
 }
 
+/// Marks the store as restored from a backup, so that replicas accept it after etcd's restore.
 async fn recover(etcd: &Etcd) -> anyhow::Result<String> {
     exclusively(etcd, |mut store| {
         store.check_usable()?;
-        // One transaction, so that the store is harmless if the larger batch is interrupted.
+
+        // First drop the lease and suspend any open recovery, in a single transaction. The store is
+        // then harmless even if the larger rewrite below is interrupted.
         store.drop_unwitnessed(&StoreRollbackWitness::default())?;
         Ok(store.fill(&store.copy()?)?)
     })
     .await?;
+
     Ok(format!(
         "{etcd} now counts as restored from a backup. Start the replicas. Nodes refuse them until you run `axolotl registry \
          take-over`; do that only if no replica still runs on the original etcd.\n"
     ))
 }
 
-/// Changes the store while no replica runs, under the leader key. Whatever is written supersedes the store that replicas have seen.
+/// Changes the store while no replica runs, holding the leader key in etcd. The writes start a new
+/// history, which supersedes the store that replicas have seen.
 async fn exclusively(
     etcd: &Etcd,
     change: impl FnOnce(Store) -> anyhow::Result<()> + Send + 'static,
@@ -230,15 +249,18 @@ async fn exclusively(
     as_leader(etcd, |tables| change(Store::shared(tables.superseding()))).await
 }
 
-/// Waits until no replica runs, and holds the leader key during a change.
+/// Waits until no replica runs, then runs `change` while holding the leader key in etcd.
 async fn as_leader<T: Send + 'static>(
     etcd: &Etcd,
     change: impl FnOnce(SharedTables) -> anyhow::Result<T> + Send + 'static,
 ) -> anyhow::Result<T> {
-    let deadline = Instant::now() + VACATE_TIMEOUT;
+    let deadline = Instant::now() + REPLICA_EXIT_TIMEOUT;
     loop {
         let replicas = Roster::read(etcd).await?.replicas;
-        let urls: Vec<_> = replicas.into_iter().map(|r| r.announcement.url).collect();
+        let urls: Vec<_> = replicas
+            .into_iter()
+            .map(|replica| replica.announcement.url)
+            .collect();
         if urls.is_empty() {
             break;
         }
@@ -249,9 +271,10 @@ async fn as_leader<T: Send + 'static>(
         );
         sleep(POLL_INTERVAL).await;
     }
+
     let candidacy = Candidacy::announce(etcd, &Announcement::default()).await?;
     let ended = CancellationToken::new();
-    let work = async {
+    let campaign_and_change = async {
         let Some(since) = candidacy.campaign().await? else {
             bail!("{etcd} is in use; stop all replicas first");
         };
@@ -264,16 +287,18 @@ async fn as_leader<T: Send + 'static>(
         });
         spawn_blocking(move || change(tables)).await?
     };
-    let renewing = async {
+    let keep_lease_alive = async {
         while candidacy.renew().await? {
             sleep(POLL_INTERVAL).await;
         }
         bail!("the lease in etcd expired; run the command again")
     };
+
     let outcome = tokio::select! {
-        outcome = work => outcome,
-        lost = renewing => lost,
+        outcome = campaign_and_change => outcome,
+        lease_lost = keep_lease_alive => lease_lost,
     };
+
     ended.cancel();
     candidacy.resign().await;
     outcome

@@ -1,4 +1,4 @@
-//! `axolotl registry tokens`.
+//! `axolotl registry tokens`: manages the tokens with which nodes join or become validators.
 
 use std::{fmt::Write as _, time::Duration};
 
@@ -57,7 +57,7 @@ pub enum TokensCommand {
     },
 }
 
-/// Runs a command; returns what it prints.
+/// Runs a command, and returns the text to print.
 pub(super) async fn run(command: TokensCommand, sources: &Sources) -> anyhow::Result<String> {
     match command {
         TokensCommand::List { operator, json } => {
@@ -82,6 +82,8 @@ pub(super) async fn run(command: TokensCommand, sources: &Sources) -> anyhow::Re
                 .command(Method::POST, "/tokens", Some(request))
                 .await?
                 .json()?;
+
+            // The registry returns only the token's ID. The secret derives from the authority key.
             let token = authority.derive().await?.tokens.token(issued.id);
             Ok(format!("{}\n", *token.reveal()))
         }
@@ -94,7 +96,9 @@ pub(super) async fn run(command: TokensCommand, sources: &Sources) -> anyhow::Re
         }
         TokensCommand::Rotate { operator } => {
             let registry = operator.connect(sources)?;
-            // Only the active registry rewrites its file, and only the socket shows that this directory is that one's.
+
+            // Only the active registry rewrites its `join_token` file. Name the local file only if
+            // the control socket proves that this data directory is the active registry's.
             let file = if registry.is_on_socket() {
                 operator
                     .secrets(sources)?
@@ -106,6 +110,7 @@ pub(super) async fn run(command: TokensCommand, sources: &Sources) -> anyhow::Re
             } else {
                 "join_token from the active registry's data directory".to_owned()
             };
+
             let TokenIssued { id } = registry
                 .command(Method::POST, "/tokens/rotate", None)
                 .await?
@@ -123,12 +128,12 @@ fn table(tokens: &TokensResponse) -> anyhow::Result<String> {
         writeln!(text, "{id}  any node may connect")?;
     }
     for token in &tokens.validator_tokens {
-        let what = match (&token.used_by, &token.bound_node_key) {
+        let usage = match (&token.used_by, &token.bound_node_key) {
             (Some(node), _) => format!("used by {node}"),
             (None, Some(key)) => format!("one validator, key {key}, until {}", token.expires),
             (None, None) => format!("one validator, until {}", token.expires),
         };
-        writeln!(text, "{}  {what}", token.id)?;
+        writeln!(text, "{}  {usage}", token.id)?;
     }
     Ok(text)
 }

@@ -1,4 +1,4 @@
-//! Warnings about single entries of a list or a file that have no effect, while the others do.
+//! Warnings about single entries that have no effect in an otherwise usable list or file.
 
 use std::path::Path;
 
@@ -11,16 +11,16 @@ use axolotl_service::{
 };
 use axolotl_settings::{Finding, Problem, Source, Values};
 
-/// Returns a warning for each such entry in the settings of some roles.
+/// Returns a warning for each entry that has no effect in the settings of the given roles.
 pub(crate) fn ineffective(roles: &[&Values]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (name, value) in roles.iter().copied().flatten() {
-        // The setting that it follows from has the warning.
+        // An implied value follows from another setting, which gets the warning instead.
         if matches!(value.source, Source::Implied(_)) {
             continue;
         }
 
-        for why in of_setting(name, &value.text) {
+        for why in entry_warnings(name, &value.text) {
             let finding = Finding {
                 name: name.clone(),
                 source: value.source.clone(),
@@ -35,26 +35,27 @@ pub(crate) fn ineffective(roles: &[&Values]) -> Vec<Finding> {
     findings
 }
 
-fn of_setting(name: &str, text: &str) -> Vec<String> {
-    let exists = |method: &str| routing(method).is_some();
+/// Describes each entry that has no effect in the setting `name`, whose value is `text`.
+fn entry_warnings(name: &str, text: &str) -> Vec<String> {
+    let method_exists = |method: &str| routing(method).is_some();
     let has_certificates = name.ends_with("CA_FILE") || name.ends_with("CERT_FILE");
 
     match name {
         "RPC_TOKEN_FILE" | "GATEWAY_TOKEN_FILE" => {
-            let unknown = unknown_methods(Path::new(text), exists);
+            let unknown = unknown_methods(Path::new(text), method_exists);
             unknown.iter().map(ToString::to_string).collect()
         }
         "RPC_METHODS" | "GATEWAY_METHODS" => {
             let methods: AllowedMethods = text.parse().unwrap_or_default();
-            let unknown = methods.unknown(exists);
+            let unknown = methods.unknown(method_exists);
             unknown.iter().map(ToString::to_string).collect()
         }
-        // An entry is named by its place, since it may hold a token.
+        // Identify an entry by its position, because its text may contain a token.
         "GATEWAY_NODES" => (1_usize..)
             .zip(list(text))
             .filter(|(_, entry)| http_url::parse(entry).is_none())
-            .map(|(place, _)| {
-                format!("is used without entry {place}; expected one URL there, such as http://10.0.0.1:8545")
+            .map(|(position, _)| {
+                format!("is used without entry {position}; expected one URL there, such as http://10.0.0.1:8545")
             })
             .collect(),
         _ if has_certificates => skipped_certificates(Path::new(text))

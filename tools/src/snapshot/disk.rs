@@ -1,4 +1,4 @@
-//! Looks at a node's data directory, whether or not the node runs.
+//! Inspects a node's data directory, whether the node is running or stopped.
 
 use std::path::Path;
 
@@ -25,15 +25,17 @@ pub(crate) struct DiskState {
     #[serde(rename = "origin", default, skip_serializing_if = "Origin::is_zero")]
     pub(crate) genesis_height: Origin,
     pub(crate) is_running: bool,
-    /// Whether it would vote, by what it knows itself.
+    /// Whether the node would vote, judging only by its own data.
     #[serde(rename = "has_votes")]
     pub(crate) considers_itself_fit_to_vote: bool,
-    /// Of a stopped node. A running one has compared its log with its peers' and the registry's evidence.
+    /// Set only for a stopped node. A running node has already compared its log with the evidence
+    /// of its peers and the registry.
     #[serde(rename = "log", default)]
     pub(crate) consensus_log: Option<ConsensusLogSummary>,
     #[serde(default)]
     pub(crate) offline_keys: Option<OfflineKeys>,
-    /// Of a stopped node: that of the authority which signed its newest record.
+    /// The appointment of the authority that signed the node's newest epoch record. Set only for a
+    /// stopped node.
     #[serde(default)]
     pub(crate) appointment: Option<Box<Appointment>>,
 }
@@ -44,10 +46,11 @@ pub(crate) struct ConsensusLogSummary {
     /// The highest block that the node once had.
     #[serde(rename = "reached")]
     pub(crate) highest_block_ever_held: Height,
-    /// Its last vote.
+    /// The node's own last vote.
     #[serde(rename = "own")]
     pub(crate) last_own_vote: Option<SignedVote>,
-    /// Whether the log has lost its tail, so that the node votes only if every validator answers.
+    /// Whether the log has lost its tail. The node then votes only after every validator has said
+    /// which of the node's votes it holds.
     #[serde(rename = "is_short")]
     pub(crate) has_lost_tail: bool,
     /// Whether the node has stopped because a proof contradicts its blocks.
@@ -58,16 +61,16 @@ pub(crate) struct ConsensusLogSummary {
     pub(crate) last_votes_of_validators: Vec<SignedVote>,
 }
 
-/// The answer of a running node.
+/// A running node's answer to a [`HOLDINGS`] request on its control socket.
 #[derive(Deserialize)]
-struct Running {
+struct HoldingsResponse {
     #[serde(flatten)]
     holdings: HeldBlocks,
     #[serde(default)]
     is_unfit: bool,
 }
 
-/// Returns what a directory holds.
+/// Returns what a data directory holds. Asks the node if it is running, and reads its files if not.
 pub(crate) async fn inspect(path: &Path, password: &KeyPasswordArgs) -> anyhow::Result<DiskState> {
     path.read_dir().at("list", path)?;
     ensure!(
@@ -78,9 +81,10 @@ pub(crate) async fn inspect(path: &Path, password: &KeyPasswordArgs) -> anyhow::
         DataDir::has_genesis_in(path),
         "it has blocks, but no genesis.json; copy that from another node"
     );
+
     if let Ok(socket) = control_socket::find(path) {
-        let holdings = RegistryClient::on_socket(socket)?.read(HOLDINGS).await.ok();
-        let Running { holdings, is_unfit } = holdings.context(
+        let response = RegistryClient::on_socket(socket)?.read(HOLDINGS).await.ok();
+        let HoldingsResponse { holdings, is_unfit } = response.context(
             "its node runs, and does not say which blocks it has; stop it (`axolotl down`)",
         )?;
         let genesis = GenesisOutline::read(&path.join(GENESIS_FILE))?;
@@ -95,22 +99,27 @@ pub(crate) async fn inspect(path: &Path, password: &KeyPasswordArgs) -> anyhow::
             appointment: None,
         });
     }
+
     let StoppedNode {
         directory,
         chain,
         previous,
         startup,
     } = StoppedNode::open(path, password)?;
-    let (head, lost) = (
-        chain.head(),
-        startup.log_losses.lost_votes.map(|lost| lost.evidence),
-    );
-    // A damaged record must not hide the disk's blocks; --appointment makes up for it.
+    let head = chain.head();
+    let lost_votes_evidence = startup.log_losses.lost_votes.map(|lost| lost.evidence);
+
+    // Ignore a damaged epoch record, so that the disk's blocks are still reported. The operator can
+    // supply the record's appointment with `--appointment`.
     let last_change = chain
         .epochs()
         .successor(Epoch(head.validators.epoch().0.saturating_sub(1)))
         .unwrap_or_default();
-    let certified = head.certificate.iter().flat_map(|one| one.precommits());
+    let head_precommits = head
+        .certificate
+        .iter()
+        .flat_map(|certificate| certificate.precommits());
+
     Ok(DiskState {
         identity: VolumeIdentity {
             volume_id: directory.volume_id(),
@@ -120,7 +129,7 @@ pub(crate) async fn inspect(path: &Path, password: &KeyPasswordArgs) -> anyhow::
         genesis_height: chain.origin(),
         is_running: false,
         considers_itself_fit_to_vote: previous.volume_unfit_reason.is_none()
-            && lost <= Some(LossEvidence::ShortLog)
+            && lost_votes_evidence <= Some(LossEvidence::ShortLog)
             && startup.log_losses.lost_seal_epoch < Some(head.validators.epoch())
             && has_readable_records(&directory),
         offline_keys: chain.spec().authorities.offline_keys.clone(),
@@ -128,21 +137,21 @@ pub(crate) async fn inspect(path: &Path, password: &KeyPasswordArgs) -> anyhow::
         consensus_log: Some(ConsensusLogSummary {
             highest_block_ever_held: startup.highest_block_ever_held,
             last_own_vote: startup.logged_own_votes.highest_own_vote,
-            has_lost_tail: lost.is_some(),
+            has_lost_tail: lost_votes_evidence.is_some(),
             has_conflict: matches!(
                 previous.volume_unfit_reason,
                 Some(UnfitToVoteReason::Conflict { .. })
             ),
             last_votes_of_validators: highest_votes(&previous.disk_state.log_records)
                 .into_values()
-                .chain(certified)
+                .chain(head_precommits)
                 .filter(|vote| vote.verify(&chain.spec().chain))
                 .collect(),
         }),
     })
 }
 
-/// Whether the small records without which a node refuses to start can be read.
+/// Returns whether the small record files that a node needs in order to start are readable.
 fn has_readable_records(directory: &DataDir) -> bool {
     ["promises", "directive"]
         .iter()

@@ -20,11 +20,11 @@ use clap::Args;
 use indicatif::ProgressBar;
 use serde_json::json;
 
-use super::{MadeDir, StoppedNode, Unfinished, parent};
+use super::{IncompleteDir, StoppedNode, UnfinishedFile, parent};
 use crate::keys::{KeyPasswordArgs, check_data_dir};
 
-/// Time between lines of progress where there is no terminal: a replay can take hours.
-const NOTE_INTERVAL: Duration = Duration::from_secs(10);
+/// How often a line of progress is printed if there is no terminal. A replay can take hours.
+const PROGRESS_LINE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Arguments of `axolotl snapshot dump`.
 #[derive(Args, Clone, Debug)]
@@ -45,7 +45,8 @@ pub struct DumpArgs {
 
 pub(super) fn run(args: &DumpArgs) -> anyhow::Result<()> {
     check_data_dir(&args.data_dir)?;
-    check_new(&args.file)?;
+    ensure_absent(&args.file)?;
+
     let StoppedNode {
         directory: dir,
         chain,
@@ -58,26 +59,29 @@ pub(super) fn run(args: &DumpArgs) -> anyhow::Result<()> {
             genesis.display()
         );
     }
+
     let mut scratch = args.file.clone();
     scratch.as_mut_os_string().push(".tmp");
-    let _made = create_scratch(&scratch)?;
-    let unfinished = Unfinished(scratch.join("unfinished"));
+    let _scratch_guard = create_scratch(&scratch)?;
+    let unfinished = UnfinishedFile(scratch.join("unfinished"));
     let mut file = unfinished.create()?;
+
     let mut display = ProgressDisplay::new();
     let outcome = dump_state(&chain, &genesis, &scratch, &mut file, &mut |progress| {
         display.show(progress);
     });
     display.bar.finish_and_clear();
     let contents = outcome.with_context(|| args.data_dir.display().to_string())?;
+
     file.sync_all().at("sync", &unfinished.0)?;
-    // The first check may be hours old.
-    check_new(&args.file)?;
+    // Check again, because the dump may have taken hours and the rename would replace a file.
+    ensure_absent(&args.file)?;
     fs::rename(&unfinished.0, &args.file).at("rename to", &args.file)?;
     sync_dir(parent(&args.file))?;
     print(args, &chain.head(), contents)
 }
 
-fn check_new(file: &Path) -> Result<(), Usage> {
+fn ensure_absent(file: &Path) -> Result<(), Usage> {
     if file.symlink_metadata().is_ok() {
         let why = "it already exists; specify a new file";
         return Err(Usage(format!("{}: {why}", file.display())));
@@ -85,8 +89,9 @@ fn check_new(file: &Path) -> Result<(), Usage> {
     Ok(())
 }
 
-/// Creates the directory for all temporary files. One that exists is not ours to use or to remove.
-fn create_scratch(path: &Path) -> anyhow::Result<MadeDir<'_>> {
+/// Creates the directory for all temporary files. Fails if the directory exists, because this run
+/// must neither use nor remove another run's files.
+fn create_scratch(path: &Path) -> anyhow::Result<IncompleteDir<'_>> {
     let created = DirBuilder::new().mode(0o700).create(path);
     if matches!(&created, Err(error) if error.kind() == ErrorKind::AlreadyExists) {
         bail!(
@@ -95,18 +100,19 @@ fn create_scratch(path: &Path) -> anyhow::Result<MadeDir<'_>> {
         );
     }
     created.at("create directory", path)?;
-    Ok(MadeDir {
+
+    Ok(IncompleteDir {
         path,
-        was_there: false,
+        existed_before: false,
         is_kept: false,
     })
 }
 
-/// A bar for each phase on a terminal, and lines elsewhere.
+/// Shows progress: as one bar per phase on a terminal, and as periodic lines elsewhere.
 struct ProgressDisplay {
     bar: ProgressBar,
     phase: &'static str,
-    noted: Instant,
+    last_line_at: Instant,
 }
 
 impl ProgressDisplay {
@@ -115,7 +121,7 @@ impl ProgressDisplay {
         Self {
             bar: output::spinner(phase),
             phase,
-            noted: Instant::now(),
+            last_line_at: Instant::now(),
         }
     }
 
@@ -131,14 +137,16 @@ impl ProgressDisplay {
                 total_entries: total,
             } => ("writing accounts and slots", done, total),
         };
+
         if phase != self.phase {
             self.bar.finish_and_clear();
             self.bar = output::long_bar(total).with_message(phase);
             self.phase = phase;
         }
         self.bar.set_position(done);
-        if self.noted.elapsed() >= NOTE_INTERVAL {
-            self.noted = Instant::now();
+
+        if self.last_line_at.elapsed() >= PROGRESS_LINE_INTERVAL {
+            self.last_line_at = Instant::now();
             if self.bar.is_hidden() {
                 output::note(&format!("{phase}: {done} of {total}"));
             }
@@ -160,6 +168,7 @@ fn print(args: &DumpArgs, head: &Head, contents: StateDumpCounts) -> anyhow::Res
             "slots": slots,
         }));
     }
+
     output::print(&table::facts(&[
         ("Dump", format!("{} is written", args.file.display())),
         ("Block", format!("{} {}", head.height(), head.hash)),

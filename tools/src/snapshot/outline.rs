@@ -1,4 +1,5 @@
-//! Reads a few fields of a genesis file. It skips the accounts, whose root may take minutes, and so verifies nothing.
+//! Reads a few fields of a genesis file, without verifying them. The accounts are skipped, because
+//! computing their state root may take minutes.
 
 use std::{fs::File, io::BufReader, path::Path};
 
@@ -8,8 +9,9 @@ use axolotl_files::At;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-/// What the survey of a disk or a backup needs from its genesis.
+/// The fields of a genesis that are needed to inspect a disk or a backup.
 pub(crate) struct GenesisOutline {
+    /// The height of the genesis block.
     pub(crate) origin: Origin,
     pub(crate) offline_keys: Option<OfflineKeys>,
 }
@@ -32,6 +34,7 @@ impl GenesisOutline {
         let file = BufReader::new(File::open(path).at("open", path)?);
         let Document { number, axolotl } =
             serde_json::from_reader(file).with_context(|| path.display().to_string())?;
+
         Ok(Self {
             origin: Origin::of_document(&json!({ "number": number }))
                 .with_context(|| format!("{}: `number` is not a valid height", path.display()))?,

@@ -1,6 +1,8 @@
-//! `axolotl snapshot restart`: a chain whose validators are all lost continues from a snapshot file.
+//! `axolotl snapshot restart`: continues a chain from a snapshot file after all of its validators
+//! are lost.
 //!
-//! The rules of such a record are those of [`axolotl_common::recovery::restart`]; the chain itself puts it into force.
+//! The authority signs a *restart record*, which names the new validators. Its rules are in
+//! [`axolotl_common::recovery::restart`], and [`Chain`] activates it.
 
 pub(crate) mod limits;
 
@@ -34,7 +36,7 @@ use axolotl_storage::{Access, DataDir};
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use super::{open_chain, parameters_of};
+use super::{chain_spec_of, open_chain};
 use crate::{
     approvals::read_key,
     keys::{KeyPasswordArgs, check_data_dir},
@@ -117,7 +119,7 @@ pub struct ApplyArgs {
 /// Runs a step of a restart.
 ///
 /// # Errors
-/// When the record has no place on the chain, or a file cannot be read or written.
+/// When the record is not valid for the chain, or a file cannot be read or written.
 pub(super) fn run(command: &RestartCommand) -> anyhow::Result<()> {
     match command {
         RestartCommand::Sign(args) => tokio::runtime::Builder::new_current_thread()
@@ -138,8 +140,9 @@ fn open(path: &Path, password: &KeyPasswordArgs) -> anyhow::Result<(DataDir, Cha
             path.display()
         )
     })?;
+
     let accounts = GenesisState::File(dir.genesis_path());
-    let chain = open_chain(path, parameters_of(&head)?, accounts, Access::ReadWrite)?;
+    let chain = open_chain(path, chain_spec_of(&head)?, accounts, Access::ReadWrite)?;
     Ok((dir, chain))
 }
 
@@ -174,13 +177,14 @@ pub(crate) fn read_chain(path: &Path, password: &KeyPasswordArgs) -> anyhow::Res
 
 /// Fails unless the operator accepted the loss of the blocks above `base`.
 pub(crate) fn confirm_loss(is_accepted: bool, base: Height) -> Result<(), Usage> {
-    match is_accepted {
-        true => Ok(()),
-        false => Err(Usage(format!(
-            "the chain would continue above block {base}, and every later block would be permanently lost; \
-             if that is what you want, add --accept-data-loss"
-        ))),
+    if is_accepted {
+        return Ok(());
     }
+
+    Err(Usage(format!(
+        "the chain would continue above block {base}, and every later block would be permanently lost; \
+         if that is what you want, add --accept-data-loss"
+    )))
 }
 
 /// Checks that a key may sign the records of a chain.
@@ -200,7 +204,7 @@ pub(crate) fn check_authority(
     Ok(())
 }
 
-/// What the operator chooses about a restart.
+/// The operator's choices for a restart.
 pub(crate) struct Restart {
     pub(crate) validators: Vec<Member>,
     pub(crate) endorsements: Vec<Endorsement>,
@@ -221,15 +225,19 @@ impl Restart {
         if let Some(number) = self.epoch {
             record.number = Epoch(number);
         }
-        let (number, last) = (record.number, head.validators.epoch());
+
+        let number = record.number;
+        let head_epoch = head.validators.epoch();
         ensure!(
-            number > last && number.0 - last.0 <= MAX_EPOCH_STEP,
-            "epoch {number}: it must be above {last}, by at most {MAX_EPOCH_STEP}"
+            number > head_epoch && number.0 - head_epoch.0 <= MAX_EPOCH_STEP,
+            "epoch {number}: it must be above {head_epoch}, by at most {MAX_EPOCH_STEP}"
         );
         check_members(&record)?;
         if let Some(old) = find_reused_validator(&record.members, &chain.validator_sets()) {
             bail!(ChainRestartFault::OldValidator(old.node_id.clone()));
         }
+
+        // On a chain with owners, the owners stay, and each new validator needs an endorsement.
         if let Some(ownership) = head.validators.ownership() {
             let seat = |member| endorsed_seat(ownership, &self.endorsements, member);
             record.ownership = Some(Box::new(Ownership {
@@ -250,7 +258,9 @@ impl Restart {
         );
         record.link_to_governance_of(&head.validators);
         check_succession(&chain.spec().chain, &head.validators, &record)?;
-        // The registry learns from this form which one the chain has.
+
+        // Sign in the form (short or full) that the chain's parameters specify. The registry learns
+        // from this signature which form the chain uses.
         let form = SignatureForm::short_if(chain.params()?.newest().authority_signs_short_form);
         let message = record.signable(&chain.spec().chain).bytes(form);
         let signature = match key {
@@ -270,18 +280,19 @@ fn endorsed_seat(
     endorsements: &[Endorsement],
     member: &Member,
 ) -> anyhow::Result<OwnedSeat> {
-    let mut own = endorsements
+    let seat = endorsements
         .iter()
-        .filter(|endorsement| endorsement.node_key == member.public_key);
-    let seat = own.find_map(|endorsement| {
-        Some(OwnedSeat {
-            owner: ownership
-                .owner_with_key(&endorsement.owner_key)?
-                .name
-                .clone(),
-            entitlement: SeatEntitlement::Endorsed(endorsement.signature),
-        })
-    });
+        .filter(|endorsement| endorsement.node_key == member.public_key)
+        .find_map(|endorsement| {
+            Some(OwnedSeat {
+                owner: ownership
+                    .owner_with_key(&endorsement.owner_key)?
+                    .name
+                    .clone(),
+                entitlement: SeatEntitlement::Endorsed(endorsement.signature),
+            })
+        });
+
     seat.with_context(|| {
         format!(
             "{}: the seats of this chain have owners, and none has endorsed this node; pass its endorsement to \
@@ -291,7 +302,7 @@ fn endorsed_seat(
     })
 }
 
-/// Puts a restart into force in a data directory; returns whether it was new there.
+/// Activates a restart record in a data directory. Returns whether the record was new there.
 pub(crate) fn activate(
     path: &Path,
     password: &KeyPasswordArgs,
@@ -304,7 +315,7 @@ pub(crate) fn activate(
 }
 
 async fn sign(args: &SignArgs) -> anyhow::Result<()> {
-    let (key, name) = match (&args.authority_key, args.signing.command()) {
+    let (key, key_source) = match (&args.authority_key, args.signing.command()) {
         (Some(file), _) => (
             AuthorityKey::Here(read_key(file)?),
             file.display().to_string(),
@@ -317,7 +328,8 @@ async fn sign(args: &SignArgs) -> anyhow::Result<()> {
             "specify --authority-key, or --authority-command and --authority-public-key".to_owned()
         )),
     };
-    let endorsement = |file: &PathBuf| match read_signed(file)? {
+
+    let read_endorsement = |file: &PathBuf| match read_signed(file)? {
         EndorsementRequest::Endorse(endorsement) => Ok(endorsement),
         EndorsementRequest::Revoke(_) => {
             bail!("{}: a revocation, not an endorsement", file.display())
@@ -328,45 +340,56 @@ async fn sign(args: &SignArgs) -> anyhow::Result<()> {
         endorsements: args
             .endorsements
             .iter()
-            .map(endorsement)
+            .map(read_endorsement)
             .collect::<anyhow::Result<_>>()?,
         epoch: args.epoch,
         appointment: args.appointment.as_deref().map(read_json).transpose()?,
     };
+
     let chain = read_chain(&args.data_dir, &args.password)?;
-    let (head, spec) = (chain.head(), chain.spec());
-    let base = (head.height(), Hash(head.hash.0));
-    confirm_loss(args.accept_data_loss, base.0)?;
+    let head = chain.head();
+    let spec = chain.spec();
+    let base_height = head.height();
+    let base_hash = Hash(head.hash.0);
+
+    confirm_loss(args.accept_data_loss, base_height)?;
     check_authority(
         spec,
         head.validators.ownership(),
         key.public(),
         restart.appointment.as_ref(),
     )
-    .context(name)?;
+    .context(key_source)?;
     old_site::ensure_only(spec.chain.genesis_hash, &args.old_node, &[], None).await?;
     old_site::warn_if_unnamed(&args.old_node);
+
     let signed = restart.sign(&chain, &key).await?;
     let number = signed.record.number;
     let text = format!("{}\n", serde_json::to_string_pretty(&signed)?);
     create_exclusive(&args.file, text.as_bytes(), 0o644)?;
 
-    let offline = spec.authorities.offline_keys.as_ref();
-    let missing = offline.map_or(0, |offline| offline.threshold);
-    let seats = head
+    // Report which approvals the record still needs.
+    let offline_keys = spec.authorities.offline_keys.as_ref();
+    let missing_holders = offline_keys.map_or(0, |keys| keys.threshold);
+    let missing_seats = head
         .validators
         .ownership()
         .map_or(0, Ownership::supermajority);
     if args.output.json {
         return output::print_json(&json!({
-            "file": args.file, "epoch": number, "height": base.0, "block_hash": base.1, "missing": missing,
-            "missing_seats": seats,
+            "file": args.file,
+            "epoch": number,
+            "height": base_height,
+            "block_hash": base_hash,
+            "missing": missing_holders,
+            "missing_seats": missing_seats,
         }));
     }
+
     let holders =
-        format!("axolotl authority approve-restart, by {missing} holders of offline keys");
-    let owners = format!("axolotl owner approve-restart, by the owners of {seats} seats");
-    let next = match (missing, seats) {
+        format!("axolotl authority approve-restart, by {missing_holders} holders of offline keys");
+    let owners = format!("axolotl owner approve-restart, by the owners of {missing_seats} seats");
+    let next = match (missing_holders, missing_seats) {
         (0, 0) => "axolotl snapshot restart apply, on each new machine".to_owned(),
         (_, 0) => holders,
         (0, _) => owners,
@@ -374,7 +397,10 @@ async fn sign(args: &SignArgs) -> anyhow::Result<()> {
     };
     output::print(&table::facts(&[
         ("Record", args.file.display().to_string()),
-        ("Continues above block", format!("{} {}", base.0, base.1)),
+        (
+            "Continues above block",
+            format!("{base_height} {base_hash}"),
+        ),
         ("Epoch", number.to_string()),
         ("Next", next),
     ]))
@@ -392,18 +418,24 @@ fn apply(args: &ApplyArgs) -> anyhow::Result<()> {
     let is_new = activate(&args.data_dir, &args.password, &signed).with_context(name)?;
 
     let node = DataDir::identity(&args.data_dir)?;
-    let own = (node.public_key, node.volume_id);
-    let mut members = record.members.iter();
-    let is_validator = members.any(|member| (member.public_key, member.volume_id) == own);
+    let is_validator = record
+        .members
+        .iter()
+        .any(|member| member.public_key == node.public_key && member.volume_id == node.volume_id);
     if args.output.json {
         return output::print_json(&json!({
-            "data_dir": args.data_dir, "epoch": record.number, "height": record.base_height, "new": is_new,
+            "data_dir": args.data_dir,
+            "epoch": record.number,
+            "height": record.base_height,
+            "new": is_new,
             "validator": is_validator,
         }));
     }
-    let role = match is_validator {
-        true => "a validator of the new epoch",
-        false => "not a validator: the record does not name its key and volume",
+
+    let role = if is_validator {
+        "a validator of the new epoch"
+    } else {
+        "not a validator: the record does not name its key and volume"
     };
     output::print(&table::facts(&[
         ("Data directory", args.data_dir.display().to_string()),

@@ -1,4 +1,5 @@
-//! `axolotl snapshot serve`: gives a running chain the old blocks in a data directory or a snapshot.
+//! `axolotl snapshot serve`: sends a running chain the old blocks that it lacks, from a data
+//! directory or a snapshot.
 
 use std::{
     fs::File,
@@ -49,6 +50,8 @@ pub struct ServeArgs {
 }
 
 impl ServeArgs {
+    /// Returns a client that uses the reader token if both it and a registry are given, and an
+    /// operator's rights otherwise.
     fn registry(&self, sources: &Sources) -> anyhow::Result<RegistryClient> {
         let Some((token, urls)) = self.reader_token.as_ref().zip(self.chain.registry.named())
         else {
@@ -56,6 +59,7 @@ impl ServeArgs {
                 .chain
                 .operator(&self.chain.find(sources, Purpose::Operate)?);
         };
+
         let trust = token.ca().map_or(Trust::System, |ca| {
             Trust::Registry(Arc::new(move || Some(ca)))
         });
@@ -63,75 +67,92 @@ impl ServeArgs {
     }
 }
 
-/// Serves the blocks until the chain has all that it lacked of them.
+/// Serves blocks until the chain has every missing block that this copy can supply.
 ///
 /// # Errors
-/// When the path holds no blocks of this chain, or none that it lacks; or when the registry refuses or is away.
+/// When the path holds none of the blocks that the chain lacks, or belongs to another chain, or
+/// when the registry refuses or is unreachable.
 pub(super) async fn run(args: ServeArgs, sources: &Sources) -> anyhow::Result<()> {
-    let (path, registry) = (&args.path, args.registry(sources)?);
+    let path = &args.path;
+    let registry = args.registry(sources)?;
     path.metadata().at("open", path)?;
+
     let reader = HistoryReader::new(&registry, args.managed.clone());
     let work = reader.ask().await?;
-    let (mut served, mut missing) = (BlockRanges::default(), work.missing_blocks.clone());
+
+    let mut served = BlockRanges::default();
+    let mut missing = work.missing_blocks.clone();
     if !missing.is_empty() {
-        let history = open(path, &work, &registry)
+        let history = open_history(path, &work, &registry)
             .await
             .with_context(|| path.display().to_string())?;
-        let holds = history.holds();
+        let held_blocks = history.holds();
         missing = reader.serve(history).await?;
         served = work.missing_blocks.without(&missing);
         if served.is_empty() && args.managed.is_none() {
             bail!(
-                "{} holds {holds}, and the chain lacks {missing}; try another copy",
+                "{} holds {held_blocks}, and the chain lacks {missing}; try another copy",
                 path.display()
             );
         }
     }
-    let text = match (args.output.json, missing.is_empty()) {
-        (true, _) => json!({ "restored": served, "missing": missing }).to_string(),
-        (false, true) if served.is_empty() => "No block is missing.".to_owned(),
-        (false, true) => format!("Restored {served}. No block is missing."),
-        (false, false) => format!("Restored {served}. Still missing: {missing}."),
+
+    let text = if args.output.json {
+        json!({ "restored": served, "missing": missing }).to_string()
+    } else if !missing.is_empty() {
+        format!("Restored {served}. Still missing: {missing}.")
+    } else if served.is_empty() {
+        "No block is missing.".to_owned()
+    } else {
+        format!("Restored {served}. No block is missing.")
     };
     output::print(&format!("{text}\n"))
 }
 
-async fn open(
+/// Opens the blocks in a stopped node's data directory, or in a snapshot file.
+async fn open_history(
     path: &Path,
     work: &OldBlocksOfferResponse,
     registry: &RegistryClient,
 ) -> anyhow::Result<Box<dyn StoredHistory>> {
-    let (path, origin) = (path.to_owned(), work.genesis_height);
+    let path = path.to_owned();
+    let origin = work.genesis_height;
+
     if path.is_dir() {
-        // Hashes prove the blocks in any case, so a damaged file of the genesis is no obstacle.
-        let found = DataDir::genesis_hash_in(&path).ok().flatten();
+        // Tolerate a damaged genesis file, because the blocks are verified by their hashes anyway.
+        let genesis_hash = DataDir::genesis_hash_in(&path).ok().flatten();
         ensure!(
-            found.is_none_or(|found| found == work.genesis_hash),
+            genesis_hash.is_none_or(|hash| hash == work.genesis_hash),
             "it holds another chain than the registry runs"
         );
         return Ok(Box::new(
             spawn_blocking(move || StoppedNodeBlocks::open(&path, origin)).await??,
         ));
     }
-    let counted = File::open(&path).ok().and_then(older_blocks_in);
+
+    let older_block_count = File::open(&path).ok().and_then(older_blocks_in);
     let stream = file_stream(path, history::spec(registry).await?);
-    // Without the count in its last record, only reading a snapshot to its end shows where its blocks begin.
-    let survey = move || {
-        let mut holds = BlockRanges::default();
-        let read = stream(&mut |run| {
-            holds = holds.union(&run.iter().map(|block| block.proof.height()).collect());
-            counted.is_none()
+
+    // A snapshot lists its blocks from newest to oldest, and its last record counts them. Given
+    // that count, the first batch shows the whole range. Otherwise the entire file must be read.
+    let find_held_blocks = move || {
+        let mut held_blocks = BlockRanges::default();
+        let read_outcome = stream(&mut |batch| {
+            held_blocks =
+                held_blocks.union(&batch.iter().map(|block| block.proof.height()).collect());
+            older_block_count.is_none()
         });
-        if let Some((older, top)) = counted.zip(holds.last()) {
-            let oldest = Height(top.0.saturating_sub(older)).max(origin.first_block());
-            holds = BlockRanges::of(oldest, top);
+        if let Some((count, newest)) = older_block_count.zip(held_blocks.last()) {
+            let oldest = Height(newest.0.saturating_sub(count)).max(origin.first_block());
+            held_blocks = BlockRanges::of(oldest, newest);
         }
-        match read {
-            Err(error) if holds.is_empty() => return Err(error),
-            Err(error) => output::note(&format!("warning: {error}; using its {holds}")),
+
+        match read_outcome {
+            Err(error) if held_blocks.is_empty() => return Err(error),
+            Err(error) => output::note(&format!("warning: {error}; using its {held_blocks}")),
             Ok(()) => {}
         }
-        Ok(SnapshotBlocks::new(stream, holds))
+        Ok(SnapshotBlocks::new(stream, held_blocks))
     };
-    Ok(Box::new(spawn_blocking(survey).await??))
+    Ok(Box::new(spawn_blocking(find_held_blocks).await??))
 }

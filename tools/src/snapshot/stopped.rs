@@ -1,4 +1,5 @@
-//! The one way in which tools read the data directory of a stopped node. It changes no file.
+//! Opens the data directory of a stopped node without changing any file. All tools read such a
+//! directory through this module.
 
 use std::path::{Path, PathBuf};
 
@@ -9,10 +10,10 @@ use axolotl_consensus::{StartupAction, StartupDecision};
 use axolotl_engine::engine::{PreviousRunState, repair_from_log};
 use axolotl_storage::{Access, ConsensusLog, DataDir, DataDirError};
 
-use super::{open_chain, parameters_of};
+use super::{chain_spec_of, open_chain};
 use crate::keys::KeyPasswordArgs;
 
-/// An export was asked of a directory that a node uses.
+/// The data directory cannot be read, because a running node has locked it.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "{} is in use by process {pid}: this needs a stopped node. Use `axolotl backup`, or stop an observer or the whole chain \
@@ -24,14 +25,14 @@ pub(super) struct NodeIsRunning {
     pub(super) pid: String,
 }
 
-/// A data directory as its node would find it, after the repairs that it can make alone.
+/// A data directory as its node would find it at startup, after the repairs that need no peer.
 pub(crate) struct StoppedNode {
-    /// Holds the lock.
+    /// The data directory, which stays locked while this value lives.
     pub(crate) directory: DataDir,
-    /// Ends at the last block that can be read.
+    /// The chain, up to the last block that can be read.
     pub(crate) chain: Chain,
     pub(crate) previous: PreviousRunState,
-    /// What the node would decide then.
+    /// What the node would decide at startup, after the repairs.
     pub(crate) startup: StartupDecision,
 }
 
@@ -47,25 +48,32 @@ impl StoppedNode {
         let accounts = GenesisState::File(directory.genesis_path());
         let mut chain = open_chain(
             path,
-            parameters_of(&genesis)?,
+            chain_spec_of(&genesis)?,
             accounts.clone(),
             Access::ReadOnly,
         )?;
+
         repair_from_log(&chain, &directory.consensus_dir())?;
-        let (mut previous, mut startup) = regain(&directory, &chain)?;
+        let (mut previous, mut startup) = recover_from_log(&directory, &chain)?;
+
+        // If the block log has lost the head's block, rewind the chain, but remember how far the
+        // node once got.
         if chain.repairs().has_lost_head() {
-            let reached = startup.highest_block_ever_held;
+            let highest_held = startup.highest_block_ever_held;
             chain = rewind_chain(chain, &accounts)?;
-            (previous, startup) = regain(&directory, &chain)?;
-            startup.highest_block_ever_held = reached;
+            (previous, startup) = recover_from_log(&directory, &chain)?;
+            startup.highest_block_ever_held = highest_held;
         }
-        let (head, reached) = (chain.head().height(), startup.highest_block_ever_held);
-        if head < reached {
+
+        let head = chain.head().height();
+        let highest_held = startup.highest_block_ever_held;
+        if head < highest_held {
             output::note(&format!(
-                "warning: the blocks above {head} are damaged on this node, which had {reached}; its chain ends at block {head}"
+                "warning: the blocks above {head} are damaged on this node, which had {highest_held}; its chain ends at block {head}"
             ));
         }
-        // An export reads the last checkpoint.
+
+        // Close the chain to checkpoint its head, because an export reads the last checkpoint.
         chain.close()?;
         Ok(Self {
             directory,
@@ -76,6 +84,7 @@ impl StoppedNode {
     }
 }
 
+/// Locks a data directory for reading. A damaged key or identity file only causes a warning.
 fn lock(data_dir: &Path, password: &KeyPasswordArgs) -> anyhow::Result<DataDir> {
     let dir = password
         .inspect(data_dir)
@@ -92,17 +101,20 @@ fn lock(data_dir: &Path, password: &KeyPasswordArgs) -> anyhow::Result<DataDir> 
             }
             _ => Err(error),
         });
+
     if let Err(error) = &dir
         && let Some(DataDirError::Locked { pid, .. }) = error.downcast_ref()
     {
-        let (path, pid) = (data_dir.to_owned(), pid.clone());
-        bail!(NodeIsRunning { path, pid });
+        bail!(NodeIsRunning {
+            path: data_dir.to_owned(),
+            pid: pid.clone(),
+        });
     }
     dir
 }
 
-/// Takes lost blocks from the consensus log, as the node would at its start.
-fn regain(
+/// Recovers lost blocks and epoch records from the consensus log, as the node would at startup.
+fn recover_from_log(
     directory: &DataDir,
     chain: &Chain,
 ) -> anyhow::Result<(PreviousRunState, StartupDecision)> {
@@ -111,6 +123,7 @@ fn regain(
         &ConsensusLog::inspect(&directory.consensus_dir())?,
         chain,
     )?;
+
     loop {
         let startup = previous.decide(chain);
         match startup.action {

@@ -138,7 +138,7 @@ fn a_chain_moves_to_a_new_node() {
 }
 
 #[test]
-fn a_dump_replaces_nothing_and_leaves_nothing_half_done() {
+fn a_dump_overwrites_nothing_and_leaves_no_partial_output() {
     let place = Workdir::new(3);
     let dump_with = |genesis: Option<&str>| {
         dump::run(&DumpArgs {
@@ -178,7 +178,7 @@ fn a_link_in_place_of_the_unfinished_file_is_not_followed() {
 }
 
 #[test]
-fn nothing_half_done_is_left() {
+fn a_failed_command_leaves_no_partial_output() {
     let place = Workdir::new(3);
     place.export("file").unwrap();
     let whole = fs::read(place.path("file")).unwrap();

@@ -1,4 +1,5 @@
-//! `axolotl snapshot volume`: the part of a restore that runs in a container, since the images have no shell.
+//! `axolotl snapshot volume`: the part of a restore that runs in a container. It is a command of
+//! its own, because the images have no shell.
 
 use std::{
     fs::{self, File},
@@ -29,7 +30,8 @@ pub struct VolumeArgs {
 /// A node's volume that holds a chain.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct NodeVolume {
-    /// The label that the registry gave it. A service that once started on an empty volume has another than its own name.
+    /// The label that the registry gave the node. It differs from the name of the Compose service
+    /// if that service once started on an empty volume.
     pub(crate) label: Option<NodeId>,
     pub(crate) state: DiskState,
 }
@@ -50,6 +52,7 @@ fn inspect(path: &Path) -> anyhow::Result<Option<NodeVolume>> {
     if !DataDir::has_chain_in(path) {
         return Ok(None);
     }
+
     // The Compose file gives nodes no password.
     let password = KeyPasswordArgs {
         key_password_file: None,
@@ -63,15 +66,18 @@ fn inspect(path: &Path) -> anyhow::Result<Option<NodeVolume>> {
     }))
 }
 
+/// Recursively makes the images' user the owner of the directories and regular files at `path`, and
+/// syncs them.
 fn chown_all(path: &Path) -> Result<(), FileError> {
-    let kind = fs::symlink_metadata(path).at("look at", path)?;
-    if kind.is_dir() {
+    let metadata = fs::symlink_metadata(path).at("look at", path)?;
+    if metadata.is_dir() {
         for entry in fs::read_dir(path).at("list", path)? {
             chown_all(&entry.at("list", path)?.path())?;
         }
-    } else if !kind.is_file() {
+    } else if !metadata.is_file() {
         return Ok(());
     }
+
     chown(path, Some(IMAGE_USER), Some(IMAGE_USER)).at("change the owner of", path)?;
     File::open(path)
         .and_then(|file| file.sync_all())

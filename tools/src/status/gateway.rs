@@ -1,4 +1,4 @@
-//! The gateway, as a client on this machine sees it.
+//! Probes the gateway, as a client on this machine would reach it.
 
 use std::{
     fmt,
@@ -16,12 +16,13 @@ use reqwest::{Client, Response, StatusCode, Url};
 use serde::{Deserialize, Serialize};
 use tokio::net::lookup_host;
 
-const PROBE: &str = "/readyz";
-/// Passes once a node behind the gateway is ready too. Until then, unknown hashes are refused.
-const CURRENT_PROBE: &str = "/currentz";
+const READINESS_PATH: &str = "/readyz";
+/// The probe that passes once a node behind the gateway is ready too. Until then, requests for
+/// unknown hashes are refused.
+const NODE_READINESS_PATH: &str = "/currentz";
 /// The gateway, as the other containers of its Compose project reach it.
 const COMPOSE_SERVICE: &str = "gateway:8545";
-/// Longest reason that is shown: a proxy may answer with a whole page.
+/// The most characters shown of an error response, because a proxy may answer with a whole page.
 const MAX_DETAIL_CHARS: usize = 500;
 
 /// Whether a gateway serves clients.
@@ -29,7 +30,7 @@ const MAX_DETAIL_CHARS: usize = 500;
 #[serde(rename_all = "snake_case")]
 enum GatewayState {
     Ready,
-    /// It responds, but cannot serve calls.
+    /// The gateway responds, but cannot serve calls.
     Unready,
     Unreachable,
 }
@@ -39,7 +40,7 @@ enum GatewayState {
 pub(crate) struct GatewayStatus {
     pub(crate) url: String,
     state: GatewayState,
-    /// Why it is not ready.
+    /// Why the gateway is not ready.
     detail: Option<String>,
     pub(crate) warnings: Vec<Notice>,
     /// The gateway's nodes that are down or not ready.
@@ -49,7 +50,7 @@ pub(crate) struct GatewayStatus {
 
 /// A gateway's `GET /status`.
 #[derive(Default, Deserialize)]
-struct OwnStatus {
+struct GatewaySelfStatus {
     warnings: Vec<Notice>,
     #[serde(default)]
     unready_nodes: Vec<String>,
@@ -58,19 +59,19 @@ struct OwnStatus {
 /// What a registry's settings say about the gateway.
 #[derive(Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum Configured {
+enum ConfiguredGateway {
     Port(u16),
     Origin { origin: String },
 }
 
 #[derive(Deserialize)]
-struct Settings {
-    gateway: Configured,
+struct DashboardSettings {
+    gateway: ConfiguredGateway,
 }
 
 impl GatewayStatus {
-    /// Probes the gateway that a registry is configured with. Returns `None` if there is none, or if it is a port of
-    /// another host, which is usually closed to this one.
+    /// Probes the gateway that a registry is configured with. Returns `None` if there is none, or
+    /// if it is given only as a port on another host, which is usually closed to this machine.
     pub(crate) async fn of(
         registry: &RegistryClient,
         is_in_compose: bool,
@@ -80,29 +81,30 @@ impl GatewayStatus {
         let settings = match registry.fetch("/dashboard/settings.json").await {
             // Earlier releases lack the route.
             Err(error) if error.is::<RegistryRefusal>() => return Ok(None),
-            fetched => fetched?.json::<Settings>(),
+            fetched => fetched?.json::<DashboardSettings>(),
         };
-        match (
-            settings.map(|settings| settings.gateway),
-            loopback(registry.urls().current().reveal()),
-        ) {
-            (Ok(Configured::Origin { origin }), _) => {
+
+        let configured = settings.map(|settings| settings.gateway);
+        let local_host = loopback_host(registry.urls().current().reveal());
+        match (configured, local_host) {
+            (Ok(ConfiguredGateway::Origin { origin }), _) => {
                 Self::at(&origin, trust, timeout).await.map(Some)
             }
-            // The configured port is the one that Compose publishes on the host.
-            (Ok(Configured::Port(_)), _) if is_in_compose => {
-                match lookup_host(COMPOSE_SERVICE)
+            // The configured port is the one that Compose publishes on the host. From inside a
+            // container, the gateway is reached by its service name instead.
+            (Ok(ConfiguredGateway::Port(_)), _) if is_in_compose => {
+                let resolved = lookup_host(COMPOSE_SERVICE)
                     .await
                     .ok()
-                    .and_then(|mut found| found.next())
-                {
+                    .and_then(|mut addresses| addresses.next());
+                match resolved {
                     Some(address) => Self::local(address, timeout).await.map(Some),
                     None => Self::at(&format!("http://{COMPOSE_SERVICE}"), trust, timeout)
                         .await
                         .map(Some),
                 }
             }
-            (Ok(Configured::Port(port)), Some(host)) => {
+            (Ok(ConfiguredGateway::Port(port)), Some(host)) => {
                 Self::local((host, port).into(), timeout).await.map(Some)
             }
             _ => Ok(None),
@@ -111,16 +113,16 @@ impl GatewayStatus {
 
     /// Probes a gateway of this machine, with or without TLS.
     pub(crate) async fn local(address: SocketAddr, timeout: Duration) -> anyhow::Result<Self> {
-        Self::probe_local(address, PROBE, timeout).await
+        Self::probe_local(address, READINESS_PATH, timeout).await
     }
 
-    /// As [`Self::local`], but a gateway counts as ready only if one of its nodes is.
+    /// Probes like [`Self::local`], but counts a gateway as ready only if one of its nodes is too.
     pub(crate) async fn current(address: SocketAddr, timeout: Duration) -> anyhow::Result<Self> {
         let status = Self::local(address, timeout).await?;
         if !status.is_ready() {
             return Ok(status);
         }
-        Self::probe_local(address, CURRENT_PROBE, timeout).await
+        Self::probe_local(address, NODE_READINESS_PATH, timeout).await
     }
 
     async fn probe_local(
@@ -132,9 +134,9 @@ impl GatewayStatus {
         let (url, response) = ask_here(&http, address, path).await;
 
         // Earlier releases have only the ordinary probe.
-        let is_unknown =
+        let is_path_unknown =
             matches!(&response, Ok(response) if response.status() == StatusCode::NOT_FOUND);
-        if is_unknown && path != PROBE {
+        if is_path_unknown && path != READINESS_PATH {
             return Box::pin(Self::local(address, timeout)).await;
         }
         Ok(Self::new(&http, url.trim_end_matches(path), response).await)
@@ -144,18 +146,22 @@ impl GatewayStatus {
     pub(crate) async fn at(url: &str, trust: Trust, timeout: Duration) -> anyhow::Result<Self> {
         let url = url.trim_end_matches('/');
         let http = client_of(trust, None, timeout)?;
-        let request = http.get(format!("{url}{PROBE}"));
+        let request = http.get(format!("{url}{READINESS_PATH}"));
         Ok(Self::new(&http, url, request.send().await).await)
     }
 
+    /// Interprets the response to a probe, and fetches the warnings of a gateway that is reachable.
     async fn new(http: &Client, url: &str, response: reqwest::Result<Response>) -> Self {
         let (state, detail) = match response {
             Ok(response) if response.status().is_success() => (GatewayState::Ready, None),
             Ok(mut response) => {
                 let body = response.chunk().await.ok().flatten().unwrap_or_default();
                 let body = String::from_utf8_lossy(&body);
-                let line = body.chars().take_while(|c| !c.is_control());
-                let line: String = line.take(MAX_DETAIL_CHARS).collect();
+                let line: String = body
+                    .chars()
+                    .take_while(|c| !c.is_control())
+                    .take(MAX_DETAIL_CHARS)
+                    .collect();
                 (
                     GatewayState::Unready,
                     Some(format!("{}: {line}", response.status())),
@@ -169,17 +175,18 @@ impl GatewayStatus {
                 ),
             ),
         };
-        let own = match state {
-            GatewayState::Unreachable => OwnStatus::default(),
+
+        let self_status = match state {
+            GatewayState::Unreachable => GatewaySelfStatus::default(),
             // Earlier releases lack the route.
-            _ => own_status(http, url).await.unwrap_or_default(),
+            _ => fetch_self_status(http, url).await.unwrap_or_default(),
         };
         Self {
             url: url_secrets::shown(url),
             state,
             detail,
-            warnings: own.warnings,
-            unready_nodes: own.unready_nodes,
+            warnings: self_status.warnings,
+            unready_nodes: self_status.unready_nodes,
         }
     }
 
@@ -200,13 +207,13 @@ impl fmt::Display for GatewayStatus {
     }
 }
 
-async fn own_status(http: &Client, url: &str) -> reqwest::Result<OwnStatus> {
+async fn fetch_self_status(http: &Client, url: &str) -> reqwest::Result<GatewaySelfStatus> {
     let response = http.get(format!("{url}/status")).send().await?;
     response.json().await
 }
 
 /// Returns the host of a URL, if it is a loopback address.
-fn loopback(url: &str) -> Option<IpAddr> {
+fn loopback_host(url: &str) -> Option<IpAddr> {
     match Url::parse(url).ok()?.host_str()?.trim_matches(['[', ']']) {
         "localhost" => Some(Ipv4Addr::LOCALHOST.into()),
         host => host.parse().ok().filter(IpAddr::is_loopback),

@@ -5,15 +5,16 @@ use axolotl_common::{
     registry_api::{MaintenancePhase, MaintenanceStatus},
 };
 
-/// Returns the zone, its nodes and whether it can be switched off.
+/// Describes the zone under maintenance, its nodes, and whether the zone can be switched off.
 pub(super) fn describe(maintenance: &MaintenanceStatus) -> String {
     let MaintenanceStatus {
         zone,
         phase,
         expires_at: until,
         nodes,
-        waits_for: waiting,
+        waits_for,
     } = maintenance;
+
     let state = match phase {
         MaintenancePhase::Preparing => {
             format!("is reserved until {until}, but the chain still needs it")
@@ -29,6 +30,7 @@ pub(super) fn describe(maintenance: &MaintenanceStatus) -> String {
             Vec::from_iter(nodes.iter().map(NodeId::as_str)).join(", ")
         ),
     };
-    let why = waiting.as_ref().map(|why| format!(": {why}"));
+
+    let why = waits_for.as_ref().map(|why| format!(": {why}"));
     format!("zone {zone}{nodes} {state}{}", why.unwrap_or_default())
 }

@@ -37,7 +37,8 @@ pub(super) async fn run_if_named(
     Ok(Some(if has_answer { code } else { ExitCode::FAILURE }))
 }
 
-/// Shows the view of this machine's node, if no registry has answered and the node is a member's.
+/// Shows the view of this machine's node, as a fallback when no registry has answered. Returns
+/// `None` unless the node belongs to a member or is a follower.
 pub(super) async fn run_instead_of(
     target: &Target,
     args: &StatusArgs,
@@ -48,7 +49,8 @@ pub(super) async fn run_instead_of(
     };
     endpoints.gateway.clone_from(&args.gateway);
 
-    // The user has not asked for this attempt, so the registry's error is the one to report.
+    // Ignore a failure: the user did not ask for this fallback, so the caller reports the
+    // registry's error instead.
     let survey = endpoints.ask(&args.chain, sources, args.timeout).await;
     let Some(survey) = survey.ok().filter(MemberSurvey::has_node_of_member) else {
         return Ok(None);
@@ -59,7 +61,7 @@ pub(super) async fn run_instead_of(
     let conditions = survey.conditions();
     let is_registry_down = conditions
         .iter()
-        .any(|one| one.code == "registry_unreachable");
+        .any(|condition| condition.code == "registry_unreachable");
     Ok(Some(if is_registry_down {
         ExitCode::FAILURE
     } else {
@@ -69,7 +71,10 @@ pub(super) async fn run_instead_of(
 
 fn show(survey: &MemberSurvey, args: &StatusArgs) -> anyhow::Result<ExitCode> {
     let conditions = survey.conditions();
-    let fails = |one: &&HealthCondition| args.strictness().is_some_and(|check| one.fails(check));
+    let fails = |condition: &&HealthCondition| {
+        args.strictness()
+            .is_some_and(|strictness| condition.fails(strictness))
+    };
     let faults = Vec::from_iter(conditions.iter().filter(fails).map(HealthCondition::notice));
 
     if args.output.json {

@@ -1,7 +1,8 @@
-//! What a member or follower learns from its own nodes and gateway (decision 90).
+//! What a consortium member or a follower learns from its own nodes and gateway (decision 90).
 //!
-//! It has no token of the registry. Each node judges itself, and passes on what the registry says
-//! about its owner. `axolotl status` and `doctor` both read the resulting [`MemberSurvey`].
+//! Neither has a token for the registry. Instead, each node reports its own health, and passes on
+//! what the registry says about the node's owner. `axolotl status` and `doctor` both read the
+//! resulting [`MemberSurvey`].
 
 mod endpoints;
 mod render;
@@ -21,7 +22,7 @@ use crate::status::gateway::GatewayStatus;
 /// The answer of one node.
 #[derive(Debug, Serialize)]
 pub(crate) struct NodeAnswer {
-    /// Where the node was asked, which may be a gateway.
+    /// The URL at which the node was asked, which may be a gateway's.
     url: String,
     status: Option<NodeSelfStatus>,
     /// Why there is no status.
@@ -52,29 +53,32 @@ impl MemberSurvey {
         self.statuses().any(is_of_member)
     }
 
-    /// Returns everything that is wrong. What several nodes report alike is listed once.
+    /// Returns all health conditions of the nodes and the gateway. A condition that several nodes
+    /// report is listed once, with its highest severity.
     pub(crate) fn conditions(&self) -> Vec<HealthCondition> {
         let of_nodes = self.nodes.iter().flat_map(conditions_of_node);
         let of_gateway = self.gateway.iter().flat_map(conditions_of_gateway);
 
-        let mut found: Vec<HealthCondition> = Vec::new();
+        let mut merged: Vec<HealthCondition> = Vec::new();
         for condition in of_nodes.chain(of_gateway) {
-            match found
+            let duplicate = merged
                 .iter_mut()
-                .find(|one| one.notice() == condition.notice())
-            {
-                Some(same) => same.severity = same.severity.max(condition.severity),
-                None => found.push(condition),
+                .find(|listed| listed.notice() == condition.notice());
+            match duplicate {
+                Some(listed) => listed.severity = listed.severity.max(condition.severity),
+                None => merged.push(condition),
             }
         }
-        found
+        merged
     }
 }
 
 /// Returns whether a node is a follower, or belongs to an owner.
 pub(crate) fn is_of_member(status: &NodeSelfStatus) -> bool {
-    let view = status.view.as_ref();
-    view.is_some_and(|view| view.is_follower || view.owner.is_some())
+    status
+        .view
+        .as_ref()
+        .is_some_and(|view| view.is_follower || view.owner.is_some())
 }
 
 fn conditions_of_node(node: &NodeAnswer) -> Vec<HealthCondition> {
@@ -100,7 +104,8 @@ fn conditions_of_gateway(gateway: &GatewayStatus) -> Vec<HealthCondition> {
         found.push(raise(&ChainFault::Gateway { state }));
     }
 
-    // A gateway prefers ready nodes, so the status that it passes on says nothing about the others.
+    // Report the unready nodes separately. A gateway prefers ready nodes, so the node status that
+    // it passes on says nothing about them.
     let unready = gateway.unready_nodes.iter().cloned();
     found.extend(unready.map(|node| NodeFault::GatewayNodeUnready { node }.raise()));
 

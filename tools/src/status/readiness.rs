@@ -9,55 +9,63 @@ use axolotl_registry_core::features::health::conditions::{self, ChainFault, rais
 
 use super::GatewayStatus;
 
-/// Returns why a check fails.
+/// Returns the conditions that fail `--check` at the given strictness.
 pub(super) fn faults(
     status: &StatusResponse,
     gateway: Option<&GatewayStatus>,
     check: StatusCheckStrictness,
 ) -> Vec<Notice> {
-    let mut found = conditions::of(status);
+    let mut raised = conditions::of(status);
+
     if let Some(gateway) = gateway {
-        found.extend((!gateway.is_ready()).then(|| {
-            raise(&ChainFault::Gateway {
+        if !gateway.is_ready() {
+            raised.push(raise(&ChainFault::Gateway {
                 state: gateway.to_string(),
-            })
-        }));
-        let declared = gateway
+            }));
+        }
+
+        let warnings_with_policy = gateway
             .warnings
             .iter()
             .filter(|warning| conditions::policy(&warning.code).is_some());
-        found.extend(declared.cloned().map(raise));
+        raised.extend(warnings_with_policy.cloned().map(raise));
     }
-    found
+
+    raised
         .into_iter()
-        .filter(|one| one.fails(check))
-        .map(|one| one.notice())
+        .filter(|condition| condition.fails(check))
+        .map(|condition| condition.notice())
         .collect()
 }
 
 /// Returns what blocks healing, and what the loss of validators and of each zone would cause.
 pub(super) fn lines(status: &StatusResponse, colours: bool) -> Vec<String> {
-    let blocked = status.healing_readiness.healing_blocked_by.iter();
-    let mut lines: Vec<String> = blocked
+    let mut lines: Vec<String> = status
+        .healing_readiness
+        .healing_blocked_by
+        .iter()
         .map(|why| Colour::Red.paint(&format!("Healing is blocked: {why}"), colours))
         .collect();
     if status.awaits_heartbeats() {
         return lines;
     }
-    let (single, several): (Vec<_>, Vec<_>) = status
+
+    let (single_losses, multiple_losses): (Vec<_>, Vec<_>) = status
         .healing_readiness
         .loss_forecasts
         .iter()
-        .partition(|one| one.assumed_lost_nodes.len() == 1);
-    if let Some(worst) = single
+        .partition(|loss| loss.assumed_lost_nodes.len() == 1);
+
+    // Of the losses of a single validator, show only the worst.
+    if let Some(worst) = single_losses
         .iter()
-        .max_by_key(|one| (one.effect_of_loss, one.operator_needed_reasons.len()))
+        .max_by_key(|loss| (loss.effect_of_loss, loss.operator_needed_reasons.len()))
     {
-        let is_any = single.iter().all(|one| {
-            (one.effect_of_loss, one.operator_needed_reasons.len())
+        let are_all_equally_bad = single_losses.iter().all(|loss| {
+            (loss.effect_of_loss, loss.operator_needed_reasons.len())
                 == (worst.effect_of_loss, worst.operator_needed_reasons.len())
         });
-        let who = if is_any {
+        let who = if are_all_equally_bad {
             "a validator".to_owned()
         } else {
             names(&worst.assumed_lost_nodes)
@@ -71,13 +79,15 @@ pub(super) fn lines(status: &StatusResponse, colours: bool) -> Vec<String> {
             )
         ));
     }
-    for one in several {
+
+    for loss in multiple_losses {
         lines.push(format!(
             "If {} validators fail, {}",
-            one.assumed_lost_nodes.len(),
-            outcome(one.effect_of_loss, &one.operator_needed_reasons, colours)
+            loss.assumed_lost_nodes.len(),
+            outcome(loss.effect_of_loss, &loss.operator_needed_reasons, colours)
         ));
     }
+
     for zone in status.zones.iter().flat_map(|zones| &zones.zones) {
         let name = zone.zone.as_ref().map_or("unknown", Zone::as_str);
         let outcome = outcome(zone.effect_of_loss, &zone.operator_needed_reasons, colours);
@@ -93,6 +103,7 @@ fn names(nodes: &[NodeId]) -> String {
     Vec::from_iter(nodes.iter().map(NodeId::as_str)).join(", ")
 }
 
+/// Describes the effect of a loss, followed by the reasons why it would need an operator.
 fn outcome(loss: ZoneLossEffect, reasons: &[Notice], colours: bool) -> String {
     let (colour, text) = match loss {
         ZoneLossEffect::Replacement => (Colour::Green, "the chain stays available"),

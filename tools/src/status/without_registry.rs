@@ -15,7 +15,8 @@ use crate::{
     locate::{self, Target},
 };
 
-/// Adds to the registry's error what the home shows, and whether a node behind the gateway gets blocks.
+/// Extends the error of an unreachable registry with what the chain's home directory shows, and
+/// with whether a node behind the gateway still receives blocks.
 pub(super) async fn explain(
     error: anyhow::Error,
     target: &Target,
@@ -23,7 +24,7 @@ pub(super) async fn explain(
     sources: &Sources,
 ) -> anyhow::Error {
     let error = match home_of(target).filter(awaits_restart) {
-        // The other lines advise starting a chain.
+        // Keep only the error's first line: the others advise starting a chain.
         Some(home) => anyhow!(
             "{}\nThe registry exited while its supervisor is running; see `axolotl logs registry --home {}`.",
             error.to_string().lines().next().unwrap_or_default(),
@@ -31,9 +32,11 @@ pub(super) async fn explain(
         ),
         None => error,
     };
+
     let Ok(Some(node)) = timeout(args.timeout, ask_gateway(target, args, sources)).await else {
         return with_full_disk(error, target);
     };
+
     let error = match node.chain_halt {
         Some(halt) => {
             anyhow!("No new blocks: {halt}. If machines are off, switch them on.\n{error:#}")
@@ -46,7 +49,8 @@ pub(super) async fn explain(
     with_full_disk(error, target)
 }
 
-/// Puts a full disk first, since no other remedy works until there is space.
+/// Prefixes the error with a note if the home's disk is full, since no other remedy works until
+/// there is space.
 pub(super) fn with_full_disk(error: anyhow::Error, target: &Target) -> anyhow::Error {
     match home_of(target).filter(Home::is_full) {
         Some(home) => anyhow!(
@@ -64,11 +68,13 @@ fn home_of(target: &Target) -> Option<Home> {
     }
 }
 
+/// Returns whether the registry has exited while its supervisor still runs.
 fn awaits_restart(home: &Home) -> bool {
     let runs = |role| members::find(home, role).is_some();
     runs(members::Role::Supervisor) && !runs(members::Role::Registry)
 }
 
+/// Asks all candidate gateways at once for the status of a node, and returns the first answer.
 async fn ask_gateway(
     target: &Target,
     args: &StatusArgs,
@@ -89,11 +95,14 @@ async fn ask_gateway(
             .map(|url| Target::Url { url })
             .collect(),
     };
+
+    // Without a gateway URL, the target itself has to lead to its gateway.
     let mut calls = JoinSet::new();
     for gateway in gateways.iter().chain(gateways.is_empty().then_some(target)) {
         let rpc = locate::rpc_at(gateway, &endpoint, sources).ok()?;
         calls.spawn(async move { rpc.get("axolotl_status", json!([])).await.ok() });
     }
+
     while let Some(answer) = calls.join_next().await {
         if let Ok(Some(node)) = answer {
             return Some(node);
@@ -102,24 +111,29 @@ async fn ask_gateway(
     None
 }
 
-/// Returns the configured gateway, and the same port on each replica's machine: the configured one may be the machine that is off.
+/// Returns the configured gateway, and the same port on the machine of each registry replica. The
+/// configured gateway may be on the very machine that is off.
 fn gateway_urls(configured: &str, replicas: &str) -> Vec<String> {
-    let beside = |replica: &str| {
-        let (mut gateway, replica) = (Url::parse(configured).ok()?, Url::parse(replica).ok()?);
-        // Without a port it is a load balancer, and its token is not for whatever else listens on those machines.
-        gateway
-            .port()
-            .filter(|_| gateway.host() != replica.host())?;
+    let gateway_beside = |replica: &str| {
+        let mut gateway = Url::parse(configured).ok()?;
+        let replica = Url::parse(replica).ok()?;
+
+        // A URL without a port names a load balancer. The gateway's token must then not be sent to
+        // whatever else listens on the replicas' machines.
+        if gateway.port().is_none() || gateway.host() == replica.host() {
+            return None;
+        }
+
         gateway.set_host(replica.host_str()).ok()?;
-        Some(gateway.into())
+        Some(String::from(gateway))
     };
+
     let replicas = Vec::from_iter(registry_urls::split(replicas));
-    let others = replicas
-        .iter()
-        .copied()
-        .filter(|_| replicas.len() > 1)
-        .filter_map(beside);
-    [configured.to_owned()].into_iter().chain(others).collect()
+    let mut urls = vec![configured.to_owned()];
+    if replicas.len() > 1 {
+        urls.extend(replicas.iter().copied().filter_map(gateway_beside));
+    }
+    urls
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! What an operator can do about a chain that does not start, as commands for its home. Data loss comes last.
+//! What an operator can do about a chain that does not start, as commands for its home directory.
+//! Remedies that lose data are listed last.
 
 use axolotl_common::registry_api::Notice;
 

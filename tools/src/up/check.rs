@@ -12,7 +12,8 @@ use crate::{local::SiteArgs, settings::Settings};
 /// The setting that names the genesis template.
 pub(super) const TEMPLATE: &str = "GENESIS_TEMPLATE_FILE";
 
-/// Returns the faults with which a chain would not start, besides those of its template. `nodes` is the value of `--nodes`.
+/// Returns the faults that would keep a chain from starting, except those of its genesis template.
+/// `nodes` is the value of `--nodes`.
 pub(crate) fn faults(
     settings: &Settings,
     site: &SiteArgs,
@@ -20,30 +21,33 @@ pub(crate) fn faults(
     nodes: Option<u8>,
 ) -> anyhow::Result<Vec<String>> {
     let mut faults = Faults::default();
+
+    // A port comes from its setting, or else from the last start, or else from the default.
     let port = |name, saved: Option<u16>, default| {
         plan.text(Role::Launcher, name)
             .map_or(Some(saved.unwrap_or(default)), |text| {
                 text.trim().parse().ok()
             })
     };
-    let (gateway, registry) = site
+    let (saved_gateway_port, saved_registry_port) = site
         .ports(&settings.sources)
         .map(<(u16, u16)>::from)
         .unzip();
-    let (gateway, registry) = (
-        port("GATEWAY_PORT", gateway, 8545),
-        port("REGISTRY_PORT", registry, 9090),
-    );
-    let tls = plan
+    let gateway_port = port("GATEWAY_PORT", saved_gateway_port, 8545);
+    let registry_port = port("REGISTRY_PORT", saved_registry_port, 9090);
+    let tls_port = plan
         .text(Role::Registry, "TLS_PORT")
         .and_then(|text| text.trim().parse().ok());
-    for (name, other) in [("REGISTRY_PORT", registry), ("TLS_PORT", tls)] {
+    for (name, other_port) in [("REGISTRY_PORT", registry_port), ("TLS_PORT", tls_port)] {
         faults.distinct_ports(&[
-            ("GATEWAY_PORT", gateway.unwrap_or(0)),
-            (name, other.unwrap_or(0)),
+            ("GATEWAY_PORT", gateway_port.unwrap_or(0)),
+            (name, other_port.unwrap_or(0)),
         ]);
     }
+
     check_methods(plan, &mut faults);
+
+    // Validate each role's settings together with those that the launcher will add.
     for role in [Role::Launcher].into_iter().chain(Role::SERVICES) {
         let mut values = plan.of(role).clone();
         values.remove(TEMPLATE);
@@ -52,9 +56,12 @@ pub(crate) fn faults(
             (Role::Registry, nodes) if !site.docker => {
                 let home = site.home()?;
                 let nodes = home.validators().or(nodes).unwrap_or(DEFAULT_NODES);
-                for (name, text) in
-                    services::of_registry(&home, plan, nodes, registry.unwrap_or(0))?
-                {
+                for (name, text) in services::implied_registry_settings(
+                    &home,
+                    plan,
+                    nodes,
+                    registry_port.unwrap_or(0),
+                )? {
                     values.insert(
                         name.to_owned(),
                         implied(text.to_string_lossy().into_owned()),
@@ -63,17 +70,18 @@ pub(crate) fn faults(
             }
             (Role::Registry, Some(nodes)) => {
                 values.insert("GENESIS_NODES".to_owned(), implied(nodes.to_string()));
-                values.extend(
-                    (nodes == 1).then(|| ("MIN_NODES".to_owned(), implied("1".to_owned()))),
-                );
+                if nodes == 1 {
+                    values.insert("MIN_NODES".to_owned(), implied("1".to_owned()));
+                }
             }
             _ => {}
         }
         faults.lines.extend(settings.launched_faults(role, &values));
     }
+
     for (name, value) in plan.of(Role::Registry) {
         let path = site.home()?.join(&value.text);
-        // Compose mounts these files, so the registry cannot create them.
+        // The registry usually creates such a file if it is missing, but Compose has to mount it.
         if site.docker
             && settings.sources.catalogue.mark(name) == Some(Input::OrCreated)
             && !path.exists()
@@ -113,15 +121,20 @@ pub(crate) fn template(settings: &Settings, site: &SiteArgs, plan: &Plan) -> any
         chain.is_some()
             || (site.docker && docker::start::has_chain(&settings.sources).unwrap_or(false))
     };
+
+    // An existing chain does not need its template.
     if !file.exists() && has_chain() {
         return Ok(());
     }
+
     let template = read_template(file)?;
     anyhow::ensure!(
         template.template.validator_keys().is_empty(),
         "the template names owners, who start their own validators; see docs/consortium.md"
     );
+
     match &chain {
+        // A chain in Docker has no genesis in the home to compare the template with.
         None if has_chain() => Ok(()),
         chain => super::template::compare(file, &template, chain.as_ref()),
     }

@@ -1,7 +1,7 @@
 //! `axolotl up --docker`: a chain of containers, from the program alone.
 //!
-//! The containers are Compose's, so that `docker compose stop node2` works on them. The Compose file and the recipe of the images
-//! are built in.
+//! Compose manages the containers, so that `docker compose stop node2` works on them. The Compose
+//! file and the Dockerfile of the images are built into the program.
 
 pub(super) mod images;
 mod installation;

@@ -1,4 +1,5 @@
-//! The flags of `axolotl up --from-snapshot`, which [`restore`](crate::restore::from_snapshot) carries out.
+//! The flags of `axolotl up --from-snapshot`, which [`restore`](crate::restore::from_snapshot)
+//! carries out.
 
 use std::path::PathBuf;
 

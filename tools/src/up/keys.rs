@@ -1,4 +1,5 @@
-//! The keys and passwords that the services of a start will use, for commands that prepare their data.
+//! The keys and passwords that a chain's services will use once started, for commands that prepare
+//! the services' data.
 
 use std::path::{Path, PathBuf};
 
@@ -15,7 +16,8 @@ use zeroize::Zeroizing;
 use super::{Startup, staging::Staging};
 use crate::keys::KeyPasswordArgs;
 
-/// Returns the registry's `AUTHORITY_COMMAND`, if it has one, once that has signed what the registry needs to start.
+/// Returns the registry's `AUTHORITY_COMMAND`, if it has one, after checking that the command signs
+/// what the registry needs to start.
 pub(crate) async fn probe_authority_command(
     args: &Startup,
 ) -> anyhow::Result<Option<SigningCommand>> {
@@ -28,21 +30,23 @@ pub(crate) async fn probe_authority_command(
         setting("AUTHORITY_COMMAND"),
         setting("AUTHORITY_PUBLIC_KEY"),
     ) {
-        // The registry runs in the home.
+        // A relative path starts at the home, which is the registry's working directory.
         (Some(program), Some(key)) => (args.site.home()?.join(program), key),
         (None, None) => return Ok(None),
         _ => bail!("AUTHORITY_COMMAND and AUTHORITY_PUBLIC_KEY must be set together"),
     };
-    // Only the registry's container has it.
+
+    // With Docker, the program may exist only in the registry's container.
     if args.site.docker && !program.exists() {
         return Ok(None);
     }
+
     let command = SigningCommand::new(program, key.trim().parse().context("AUTHORITY_PUBLIC_KEY")?);
     command.derive().await?;
     Ok(Some(command))
 }
 
-/// Returns what the registry encrypts the authority key with.
+/// Returns the password with which the registry encrypts the authority key.
 pub(crate) fn key_password(args: &Startup) -> anyhow::Result<Option<Password>> {
     Ok(of_keys(
         args.plan
@@ -63,11 +67,9 @@ pub(crate) fn node_password(args: &Startup) -> KeyPasswordArgs {
 
 /// Returns the file in which the staged registry will look for the authority key.
 pub(crate) fn key_path(args: &Startup, staging: &Staging) -> anyhow::Result<PathBuf> {
-    let (named, home) = (
-        args.plan.text(Role::Registry, "AUTHORITY_KEY_FILE"),
-        args.site.home()?,
-    );
-    Ok(named.map_or_else(
+    let configured_file = args.plan.text(Role::Registry, "AUTHORITY_KEY_FILE");
+    let home = args.site.home()?;
+    Ok(configured_file.map_or_else(
         || staging.registry().join("authority_key"),
         |file| home.join(file),
     ))

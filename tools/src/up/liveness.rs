@@ -1,17 +1,20 @@
 //! When a supervised process counts as hung, and how soon it is restarted.
 //!
-//! Probes are counted, not seconds. A suspended machine or a SIGSTOP of everything stops the supervisor too, and so
-//! costs one probe however long it lasts.
+//! The timeout is counted in probes, not in seconds. Suspending the machine, or a SIGSTOP of all
+//! processes, pauses the supervisor too, and so costs one probe however long it lasts.
 
 use std::time::Duration;
 
 /// Probes per liveness timeout.
-pub(super) const PROBES: u32 = 10;
-/// A process that does not listen yet gets this many liveness timeouts: it may be migrating its store.
+pub(super) const PROBES_PER_TIMEOUT: u32 = 10;
+/// A process that does not listen yet gets this many liveness timeouts, because it may be migrating
+/// its store.
 const STARTUP_FACTOR: u32 = 10;
-/// Delay of a first restart. When all processes are signalled together, the supervisor exits within it.
+/// The delay before a first restart. When all processes are signalled together, the supervisor
+/// exits within this delay, and so restarts nothing.
 const MIN_BACKOFF: Duration = Duration::from_millis(500);
-/// Longest delay: the cause, such as a full disk, may go away at any time.
+/// The longest delay before a restart. It is short because the cause of the exits, such as a full
+/// disk, may go away at any time.
 const MAX_BACKOFF: Duration = Duration::from_secs(15);
 
 /// The outcome of a liveness probe.
@@ -19,18 +22,19 @@ const MAX_BACKOFF: Duration = Duration::from_secs(15);
 pub(super) enum Probe {
     /// The process reacted, even if with an error or by shedding the connection.
     Responded,
-    /// Its port is closed.
+    /// The process's port is closed.
     NotListening,
-    /// It did not respond in time.
+    /// The process did not respond in time.
     TimedOut,
 }
 
 /// The recent history of one service.
 #[derive(Debug, Default)]
 pub(super) struct Liveness {
-    /// Consecutive failed probes, weighted.
-    failures: u32,
-    /// Responses of the current process.
+    /// The sum over consecutive failed probes: 1 for a closed port, and [`STARTUP_FACTOR`] for a
+    /// timeout.
+    failure_score: u32,
+    /// The number of probes that the current process has answered.
     responses: u32,
     backoff: Duration,
 }
@@ -38,26 +42,29 @@ pub(super) struct Liveness {
 impl Liveness {
     /// Records a probe.
     pub(super) fn record(&mut self, probe: Probe) {
-        self.failures = match probe {
+        self.failure_score = match probe {
             Probe::Responded => 0,
-            Probe::NotListening => self.failures.saturating_add(1),
-            Probe::TimedOut => self.failures.saturating_add(STARTUP_FACTOR),
+            Probe::NotListening => self.failure_score.saturating_add(1),
+            Probe::TimedOut => self.failure_score.saturating_add(STARTUP_FACTOR),
         };
         let responded = u32::from(probe == Probe::Responded);
         self.responses = self.responses.saturating_add(responded);
     }
 
-    /// Whether the process should be killed.
+    /// Returns whether the process should be killed.
     pub(super) fn is_hung(&self) -> bool {
-        self.failures >= PROBES * STARTUP_FACTOR
+        self.failure_score >= PROBES_PER_TIMEOUT * STARTUP_FACTOR
     }
 
     /// Records an exit or a failed start; returns the delay of the restart.
     pub(super) fn exited(&mut self) -> Duration {
-        let backoff = match self.responses >= PROBES {
-            true => MIN_BACKOFF,
-            false => (self.backoff * 2).clamp(MIN_BACKOFF, MAX_BACKOFF),
+        let has_stayed_up = self.responses >= PROBES_PER_TIMEOUT;
+        let backoff = if has_stayed_up {
+            MIN_BACKOFF
+        } else {
+            (self.backoff * 2).clamp(MIN_BACKOFF, MAX_BACKOFF)
         };
+
         *self = Self {
             backoff,
             ..Self::default()

@@ -1,8 +1,9 @@
 //! `axolotl up` and `axolotl down`: a whole chain on this machine, from one program.
 //!
-//! `up` starts a gateway, a registry, which starts the nodes, and a [`supervisor`] of the first two. All are processes of
-//! their own: they outlive a crash of this one, and the next `up` finds them ([`members`]). In the foreground it shows the
-//! chain until it is interrupted, and then ends everything; with `--detach` it returns once the chain takes transactions.
+//! `up` starts a gateway, a registry, which starts the nodes, and a [`supervisor`] of the first
+//! two. All are separate processes: they outlive a crash of `up`, and the next `up` finds them
+//! ([`members`]). In the foreground, `up` shows the chain until it is interrupted, and then stops
+//! everything. With `--detach` it returns once the chain accepts transactions.
 
 mod advice;
 mod chain;
@@ -116,7 +117,8 @@ pub struct UpArgs {
 }
 
 impl UpArgs {
-    /// Whether the chain is to be restarted from a snapshot, which is the work of [`restore`](crate::restore::from_snapshot).
+    /// Returns whether the chain is to be restarted from a snapshot, which
+    /// [`restore`](crate::restore::from_snapshot) carries out.
     pub fn restarts(&self) -> bool {
         self.restart.from_snapshot.is_some()
     }
@@ -140,9 +142,12 @@ struct LivenessArgs {
 }
 
 fn liveness_timeout(text: &str) -> Result<Duration, &'static str> {
-    let time = Some(axolotl_client::options::time(text)?);
-    time.filter(|time| (1..=86_400).contains(&time.as_secs()))
-        .ok_or("expected a time from 1s to 24h")
+    let timeout = axolotl_client::options::time(text)?;
+    if (1..=86_400).contains(&timeout.as_secs()) {
+        Ok(timeout)
+    } else {
+        Err("expected a time from 1s to 24h")
+    }
 }
 
 /// Arguments of `axolotl supervise`.
@@ -188,7 +193,7 @@ pub struct PruneArgs {
     output: OutputArgs,
 }
 
-/// Starts a chain, or joins one that runs. In the foreground it returns when the chain was stopped.
+/// Starts a chain, or attaches to a running one. In the foreground, returns once the chain stops.
 ///
 /// # Errors
 /// When the chain does not start; the message says what is in the way.
@@ -207,22 +212,25 @@ pub(crate) async fn launch(args: Startup, settings: &Settings) -> anyhow::Result
         Box::pin(docker::start::run(&args, settings)).await?;
         return Ok(ExitCode::SUCCESS);
     }
+
     let home = args.site.home()?;
-    // A restart has its own number of validators.
-    let restored = home
+    // A restart from a snapshot has already recorded its number of validators in the home.
+    let restored_validators = home
         .validators()
         .filter(|_| args.starter == Starter::FromSnapshot);
     let nodes = args
         .nodes
-        .or(restored.and_then(|count| count.try_into().ok()));
+        .or(restored_validators.and_then(|count| count.try_into().ok()));
     report(
         &args.plan.findings,
         check::faults(settings, &args.site, &args.plan, nodes)?,
     )?;
+
     let values = settings::Role::SERVICES
         .into_iter()
         .flat_map(|role| args.plan.of(role).values());
     launch::withhold_descriptors(values.map(|value| value.text.as_str()));
+
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
     let mut signalled = async || {
@@ -231,15 +239,17 @@ pub(crate) async fn launch(args: Startup, settings: &Settings) -> anyhow::Result
             _ = terminate.recv() => {}
         }
     };
-    let begun = tokio::select! {
+
+    let outcome = tokio::select! {
         biased;
-        begun = start::start(&home, &args, &settings.sources) => Some(begun),
+        outcome = start::start(&home, &args, &settings.sources) => Some(outcome),
         () = signalled() => None,
     };
-    // Only a pipe leaves one.
+    // This copy of the template exists only if the template came through a pipe.
     let _ = std::fs::remove_file(home.join(PIPED_TEMPLATE));
-    let Some(started) = begun.transpose()? else {
-        if home.description().is_some_and(|found| found.detached) {
+    let Some(started) = outcome.transpose()? else {
+        // A signal interrupted the start.
+        if home.description().is_some_and(|saved| saved.detached) {
             output::note(
                 "Interrupted. Services already started keep running; `axolotl down` stops them.",
             );
@@ -248,6 +258,7 @@ pub(crate) async fn launch(args: Startup, settings: &Settings) -> anyhow::Result
         }
         return Ok(ExitCode::FAILURE);
     };
+
     started
         .chain
         .print(&args, &format!("Data, logs  {}", home.path().display()))?;
@@ -259,10 +270,11 @@ pub(crate) async fn launch(args: Startup, settings: &Settings) -> anyhow::Result
         }
         return Ok(ExitCode::SUCCESS);
     }
+
     tokio::select! {
         biased;
         () = signalled() => {}
-        shown = attend(&home, &args, &started) => shown?,
+        outcome = watch_in_foreground(&home, &args, &started) => outcome?,
     }
     stop_quietly(&home, &args).await?;
     Ok(ExitCode::SUCCESS)
@@ -275,13 +287,15 @@ async fn stop_quietly(home: &Home, args: &Startup) -> anyhow::Result<()> {
         .map(drop)
 }
 
-/// Shows the chain, and keeps it supervised, until the chain is stopped by others.
-async fn attend(home: &Home, args: &Startup, started: &Started) -> anyhow::Result<()> {
+/// Shows the live table, and replaces a lost supervisor, until another command stops the chain.
+async fn watch_in_foreground(home: &Home, args: &Startup, started: &Started) -> anyhow::Result<()> {
     let mut table = (!args.silent && !args.output.json)
         .then(|| table::Table::new(started, args.colour.on()))
         .transpose()?;
+
     loop {
         tokio::time::sleep(table::INTERVAL).await;
+
         let lock = home.try_lock();
         if !home.is_marked() || home.is_stopped() {
             return Ok(());
@@ -290,6 +304,7 @@ async fn attend(home: &Home, args: &Startup, started: &Started) -> anyhow::Resul
             Box::pin(services::ensure(home, args, &started.description)).await?;
         }
         drop(lock);
+
         if let Some(table) = &mut table {
             table.show().await?;
         }
@@ -317,15 +332,14 @@ pub async fn supervise(args: SuperviseArgs) -> anyhow::Result<ExitCode> {
 /// # Errors
 /// When something uses its home that cannot be stopped from here.
 pub async fn down(args: DownArgs, settings: Settings) -> anyhow::Result<ExitCode> {
-    match args.site.docker {
-        true => docker::stop::run(&args.site, &settings.sources, args.wipe).await?,
-        false => {
-            let home = args.site.home()?;
-            if args.site.home.is_none() {
-                stop::check_meant(&home, &settings.sources, args.wipe)?;
-            }
-            stop::down(&home, args.wipe).await?;
+    if args.site.docker {
+        docker::stop::run(&args.site, &settings.sources, args.wipe).await?;
+    } else {
+        let home = args.site.home()?;
+        if args.site.home.is_none() {
+            stop::check_default_home_is_intended(&home, &settings.sources, args.wipe)?;
         }
+        stop::down(&home, args.wipe).await?;
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -333,16 +347,18 @@ pub async fn down(args: DownArgs, settings: Settings) -> anyhow::Result<ExitCode
 /// Removes what a chain does not need any more.
 ///
 /// # Errors
-/// When something in its home cannot be looked at or removed.
+/// When something in its home cannot be read or removed.
 pub fn prune(args: &PruneArgs) -> anyhow::Result<ExitCode> {
     let home = Home::new(args.home.home.as_deref())?;
     let found = prune::prune(&home, args.dry_run)?;
     let bytes: u64 = found.iter().map(|unneeded| unneeded.bytes).sum();
+
     if args.output.json {
         let document = json!({ "removed": !args.dry_run, "bytes": bytes, "files": found });
         output::print_json(&document)?;
         return Ok(ExitCode::SUCCESS);
     }
+
     let mut text = String::new();
     for unneeded in &found {
         text.push_str(&format!("{}\n", unneeded.path.display()));

@@ -1,7 +1,8 @@
 //! `axolotl prune`: removes what a chain on this machine does not need any more.
 //!
-//! That is what nobody else removes: older log files, and what is left of nodes whose data the registry has removed. The data
-//! itself is the registry's to remove, which knows what needs it (`axolotl nodes prune`).
+//! It removes only what nothing else does: rotated log files, and the leftovers of nodes whose data
+//! the registry has removed. Node data is left to the registry, which knows whether the data is
+//! still needed (`axolotl nodes prune`).
 
 use std::{
     fs, io,
@@ -17,7 +18,7 @@ use crate::local::{
     members::{self, Role},
 };
 
-/// Something that is not needed.
+/// A file or directory that the chain does not need.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) struct Unneeded {
     pub(super) path: PathBuf,
@@ -26,20 +27,21 @@ pub(super) struct Unneeded {
 
 /// Returns the length of a file, or of all files below a directory.
 fn size(path: &Path) -> io::Result<u64> {
-    let data = fs::symlink_metadata(path)?;
-    if !data.is_dir() {
-        return Ok(data.len());
+    let metadata = fs::symlink_metadata(path)?;
+    if !metadata.is_dir() {
+        return Ok(metadata.len());
     }
     fs::read_dir(path)?.map(|entry| size(&entry?.path())).sum()
 }
 
 /// Returns what is not needed in a home.
-fn find(home: &Home) -> io::Result<Vec<Unneeded>> {
+fn find_unneeded(home: &Home) -> io::Result<Vec<Unneeded>> {
     let mut paths = vec![
         log_files::older(&home.join("registry.log")),
         log_files::older(&home.join("gateway.log")),
         log_files::older(&home.join("supervisor.log")),
     ];
+
     let running = members::of(home);
     let nodes = match fs::read_dir(home.join("nodes")) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
@@ -47,19 +49,21 @@ fn find(home: &Home) -> io::Result<Vec<Unneeded>> {
     };
     for node in nodes.into_iter().flatten() {
         let node = node?.path();
-        let runs = |member: &members::Member| {
+        let is_this_node = |member: &members::Member| {
             member.role == Role::Node && member.directory.starts_with(&node)
         };
-        // The registry makes `data` first and removes it last; the number of a removed node is never used again.
-        // A link to a disk that is not mounted now is there, too.
+
+        // A node without `data` is gone for good: the registry creates `data` first and removes it
+        // last, and never reuses a node's number. A link to an unmounted disk counts as data.
         let has_data = fs::symlink_metadata(node.join("data")).is_ok();
         let is_gone = node.join("log").is_dir() && !has_data;
-        if is_gone && !running.iter().any(runs) {
+        if is_gone && !running.iter().any(is_this_node) {
             paths.push(node);
         } else {
             paths.push(log_files::older(&node.join("log/node.log")));
         }
     }
+
     paths.sort();
     paths.retain(|path| path.exists());
     let unneeded = |path: PathBuf| -> io::Result<Unneeded> {
@@ -69,25 +73,33 @@ fn find(home: &Home) -> io::Result<Vec<Unneeded>> {
     paths.into_iter().map(unneeded).collect()
 }
 
-/// Removes what is not needed in a home, unless it is only to be listed. Returns what that is.
+/// Returns what is not needed in a home, and removes it unless `dry_run` is set.
 ///
 /// # Errors
-/// When the directory is no home of a chain, or something cannot be looked at or removed.
+/// When the directory is not the home of a chain, or something cannot be read or removed.
 pub(super) fn prune(home: &Home, dry_run: bool) -> anyhow::Result<Vec<Unneeded>> {
     home.check_readable()?;
-    // Other programs have directories `nodes` with logs, too. The package's service has a registry and no description.
+
+    // Other programs also have a `nodes` directory with logs, so insist on a sign of a chain. The
+    // home of the system package's service has a registry store, but no `home.json`.
     let is_chain = home.is_marked() || home.has_store();
     ensure!(
         is_chain || !home.path().exists(),
         "{}: it holds no chain, and is left alone; specify a chain's home with --home",
         home.path().display()
     );
+
     let _lock = (!dry_run).then(|| home.lock("prune")).transpose()?;
-    let found = find(home).with_context(|| home.path().display().to_string())?;
-    for Unneeded { path, .. } in found.iter().filter(|_| !dry_run) {
-        let removed = match path.is_dir() {
-            true => fs::remove_dir_all(path),
-            false => fs::remove_file(path),
+    let found = find_unneeded(home).with_context(|| home.path().display().to_string())?;
+    if dry_run {
+        return Ok(found);
+    }
+
+    for Unneeded { path, .. } in &found {
+        let removed = if path.is_dir() {
+            fs::remove_dir_all(path)
+        } else {
+            fs::remove_file(path)
         };
         removed.with_context(|| path.display().to_string())?;
     }
@@ -99,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_needed_stays() {
+    fn only_rotated_logs_and_removed_nodes_are_pruned() {
         let directory = tempfile::tempdir().unwrap();
         let home = Home::new(Some(directory.path())).unwrap();
         let write = |name: &str| {

@@ -28,14 +28,16 @@ use crate::{
 };
 
 /// Interval at which a starting chain is checked.
-const POLL: Duration = Duration::from_millis(25);
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
 /// Timeout of one request.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
-/// Problems are reported only after this long: an ordinary start passes through some.
+/// Problems are reported only after this long, because an ordinary start has transient ones.
 const QUIET_PERIOD: Duration = Duration::from_secs(3);
-/// Time after which unfit disks end the wait.
-const UNFIT_GRACE: Duration = Duration::from_secs(20);
-/// Exits of services after which waiting is pointless. One may be the supervisor's cure for a hang.
+/// The time after which the wait fails if the registry advises a restore. Until then, validators
+/// that seem unfit to vote may still be cleared.
+const UNFIT_GRACE_PERIOD: Duration = Duration::from_secs(20);
+/// The number of service exits after which waiting is pointless. A single exit may only mean that
+/// the supervisor killed a hung process.
 const MAX_EXITS: usize = 3;
 /// Longest wait for the archiver's first report. A first base snapshot may take hours.
 const ARCHIVER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -49,22 +51,27 @@ const TAKE_OVER_NEEDED: &str = "take_over_needed";
 /// Waits until the chain takes transactions; returns its status and the gateway's URL.
 ///
 /// # Errors
-/// At once when only an operator can help, else after the timeout.
+/// Fails at once if only an operator can help, and otherwise after the timeout.
 pub(super) async fn wait(
     home: &Home,
     args: &Startup,
     services: &mut Services,
 ) -> anyhow::Result<(StatusResponse, String)> {
-    let started = Instant::now();
-    let (mut reported, mut revived) = (BTreeSet::new(), BTreeSet::new());
+    let started_at = Instant::now();
+    let mut reported_problems = BTreeSet::new();
     if args.is_restored() {
-        reported.insert(TAKE_OVER_NEEDED.to_owned());
+        // The takeover warning is expected after a restore, so do not print it while waiting.
+        reported_problems.insert(TAKE_OVER_NEEDED.to_owned());
     }
-    let (mut exited, mut shown) = (BTreeSet::new(), BTreeSet::new());
+    let mut revived_nodes = BTreeSet::new();
+    let mut exited_pids = BTreeSet::new();
+    let mut shown_progress = BTreeSet::new();
+
     loop {
         for service in [&mut services.gateway, &mut services.registry] {
-            follow_restart(home, service, &mut exited)?;
+            follow_restart(home, service, &mut exited_pids)?;
         }
+
         let mut status = async {
             local::client(&services.registry)?
                 .with_timeout(CALL_TIMEOUT)
@@ -74,7 +81,8 @@ pub(super) async fn wait(
         .await;
         let mut problems = Vec::new();
         if let Ok(status) = &mut status {
-            // A restore delivers the old blocks next, and reports those that it lacks.
+            // Missing history is no problem yet after a restore, which delivers the old blocks
+            // next and itself reports the blocks that it lacks.
             status
                 .warnings
                 .retain(|warning| !args.is_restored() || warning.code != HISTORY_MISSING);
@@ -83,11 +91,13 @@ pub(super) async fn wait(
                     bail!("{} ({}).\n{remedy}", warning.message, warning.code);
                 }
             }
-            // Validators with short logs clear each other as soon as all are up.
-            if let Some(recovery) = status
-                .recovery
-                .as_ref()
-                .filter(|_| !args.is_restore() && started.elapsed() >= UNFIT_GRACE)
+
+            // Do not give up at once: validators whose consensus logs seem to lack votes clear each
+            // other as soon as all are up.
+            let may_advise_restore =
+                !args.is_restore() && started_at.elapsed() >= UNFIT_GRACE_PERIOD;
+            if may_advise_restore
+                && let Some(recovery) = &status.recovery
                 && let Some(advice) = recovery
                     .advice
                     .as_ref()
@@ -99,39 +109,44 @@ pub(super) async fn wait(
                     home = home.quoted()
                 );
             }
+
             problems = problems_of(status);
-            let is_whole = match needs_take_over(status) {
-                // No missing node is replaced before a takeover. New validators need none, so the warning passes.
-                true => !args.is_restored(),
-                false => has_target_nodes(status, |_| false),
+            let has_enough_nodes = if needs_take_over(status) {
+                // No missing node is replaced before a takeover, so do not wait for any. After a
+                // restore, wait for the warning to pass: new validators need no takeover.
+                !args.is_restored()
+            } else {
+                has_target_nodes(status, |_| false)
             };
-            if is_whole && status.consensus_possible {
+            if has_enough_nodes && status.consensus_possible {
                 let address = services.gateway.address;
                 let gateway = GatewayStatus::current(address, CALL_TIMEOUT).await?;
                 if gateway.is_ready() {
-                    warn(home, status, &gateway);
+                    print_warnings(home, status, &gateway);
                     return Ok((status.clone(), gateway.url));
                 }
                 problems.push(("gateway".to_owned(), gateway.to_string()));
                 let warnings = gateway.warnings.into_iter();
                 problems.extend(warnings.map(|warning| (warning.code, warning.message)));
-            } else if shown.insert(progress(status)) {
+            } else if shown_progress.insert(progress(status)) {
                 args.note(&format!("  {}", progress(status)));
             }
-            revive(args, &services.registry, status, &mut revived).await;
+
+            revive(args, &services.registry, status, &mut revived_nodes).await;
         } else {
             let text = "the registry is unreachable".to_owned();
             problems.push(("registry".to_owned(), text));
         }
-        if started.elapsed() >= args.timeout {
+
+        if started_at.elapsed() >= args.timeout {
             bail!(timeout_text(home, args, status.ok().as_ref(), &problems));
         }
         for (key, text) in problems {
-            if started.elapsed() >= QUIET_PERIOD && reported.insert(key) {
+            if started_at.elapsed() >= QUIET_PERIOD && reported_problems.insert(key) {
                 output::note(&format!("warning: {text}"));
             }
         }
-        sleep(POLL).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -139,18 +154,20 @@ pub(super) async fn wait(
 fn follow_restart(
     home: &Home,
     service: &mut Member,
-    exited: &mut BTreeSet<u32>,
+    exited_pids: &mut BTreeSet<u32>,
 ) -> anyhow::Result<()> {
     if service.is_alive() {
         return Ok(());
     }
-    if exited.insert(service.pid) {
+
+    if exited_pids.insert(service.pid) {
         let error = exit_error(home, service.role, 0);
-        if exited.len() >= MAX_EXITS {
+        if exited_pids.len() >= MAX_EXITS {
             return Err(error);
         }
         output::note(&format!("warning: {error}"));
     }
+
     if let Some(successor) = members::find(home, service.role) {
         *service = successor;
     }
@@ -164,7 +181,11 @@ async fn revive(
     status: &StatusResponse,
     revived: &mut BTreeSet<NodeId>,
 ) {
-    for node in status.nodes.values().filter(|_| !status.consensus_possible) {
+    if status.consensus_possible {
+        return;
+    }
+
+    for node in status.nodes.values() {
         let is_stopped = node.role == NodeRole::Validator && node.state == NodeState::Stopped;
         if is_stopped && node.is_managed_by_registry && revived.insert(node.id.clone()) {
             match local::command(registry, &format!("/nodes/{}/start", node.id)).await {
@@ -175,13 +196,16 @@ async fn revive(
     }
 }
 
+/// Returns whether a restored registry waits for a takeover before it heals the chain.
 pub(crate) fn needs_take_over(status: &StatusResponse) -> bool {
-    let mut warnings = status.warnings.iter();
-    warnings.any(|warning| warning.code == TAKE_OVER_NEEDED)
+    status
+        .warnings
+        .iter()
+        .any(|warning| warning.code == TAKE_OVER_NEEDED)
 }
 
 /// Prints the warnings of a chain that is ready.
-fn warn(home: &Home, status: &StatusResponse, gateway: &GatewayStatus) {
+fn print_warnings(home: &Home, status: &StatusResponse, gateway: &GatewayStatus) {
     for warning in status.warnings.iter().chain(&gateway.warnings) {
         output::note(&format!("warning: {}", warning.message));
     }
@@ -190,50 +214,65 @@ fn warn(home: &Home, status: &StatusResponse, gateway: &GatewayStatus) {
     }
 }
 
-/// Waits briefly for the archiver's first block or failure, and prints a failure. The warnings of `shown` are already printed.
+/// Waits briefly for the continuous backup's first block or failure, and prints a failure. `shown`
+/// is the status whose warnings were already printed.
 pub(super) async fn await_archiver(registry: &RegistryClient, shown: &StatusResponse) {
     let failure = async {
         let mut archive = shown.backup_archive.clone()?;
         while archive.newest_restorable_height.is_none() && archive.failure.is_none() {
-            sleep(POLL).await;
+            sleep(POLL_INTERVAL).await;
             if let Ok(status) = registry.status().await {
                 archive = status.backup_archive?;
             }
         }
         archive.failure
     };
-    let mut warnings = shown.warnings.iter();
-    if warnings.all(|warning| warning.code != BACKUP_LAGGING)
-        && let Ok(Some(cause)) = timeout(ARCHIVER_TIMEOUT, failure).await
-    {
+
+    let is_already_reported = shown
+        .warnings
+        .iter()
+        .any(|warning| warning.code == BACKUP_LAGGING);
+    if !is_already_reported && let Ok(Some(cause)) = timeout(ARCHIVER_TIMEOUT, failure).await {
         output::note(&format!(
             "warning: the continuous backup is failing: {cause}"
         ));
     }
 }
 
-/// Returns one line on how far the chain is.
+/// Returns one line on the progress of the start.
 pub(super) fn progress(status: &StatusResponse) -> String {
-    let (healthy, total) = (status.healthy_nodes, status.total_nodes);
+    let healthy = status.healthy_nodes;
+    let total = status.total_nodes;
     match &status.genesis_waits_for {
         Some(forming) => format!("{healthy} of {total} nodes healthy; {forming}"),
         None => format!("{healthy} of {total} nodes healthy"),
     }
 }
 
-/// Returns what the registry reports as wrong. Each text has a key that stays the same while its figures change.
+/// Returns the problems that the registry reports, as pairs of a key and a text. A problem keeps
+/// its key while the figures in its text change.
 pub(super) fn problems_of(status: &StatusResponse) -> Vec<(String, String)> {
-    let recovery = status.recovery.iter();
-    let waiting = recovery.filter(|recovery| recovery.phase == RecoveryPhase::Waiting);
-    let notices = status.warnings.iter();
-    let notices = notices.chain(waiting.map(|recovery| &recovery.summary));
-    let notices = notices.map(|notice| (notice.code.clone(), notice.message.clone()));
-    let nodes = status.nodes.values().filter(|node| !node.is_healthy);
-    let nodes = nodes.filter_map(|node| {
-        let text = format!("{}: {}", node.id, node.state_explanation.as_ref()?);
-        Some((node.id.to_string(), text))
-    });
-    nodes.chain(notices).collect()
+    let waiting_recovery = status
+        .recovery
+        .iter()
+        .filter(|recovery| recovery.phase == RecoveryPhase::Waiting)
+        .map(|recovery| &recovery.summary);
+    let notices = status
+        .warnings
+        .iter()
+        .chain(waiting_recovery)
+        .map(|notice| (notice.code.clone(), notice.message.clone()));
+
+    let unhealthy_nodes = status
+        .nodes
+        .values()
+        .filter(|node| !node.is_healthy)
+        .filter_map(|node| {
+            let text = format!("{}: {}", node.id, node.state_explanation.as_ref()?);
+            Some((node.id.to_string(), text))
+        });
+
+    unhealthy_nodes.chain(notices).collect()
 }
 
 fn timeout_text(
@@ -246,15 +285,18 @@ fn timeout_text(
     let mut lines = vec![format!("not ready after {timeout}:")];
     lines.extend(status.map(|status| format!("  {}", progress(status))));
     lines.extend(problems.iter().map(|(_, text)| format!("  {text}")));
-    let mut nodes = status.iter().flat_map(|status| status.nodes.values());
-    if let Some(failed) =
-        nodes.find(|node| node.is_managed_by_registry && node.state == NodeState::Failed)
-    {
+
+    let failed_node = status
+        .iter()
+        .flat_map(|status| status.nodes.values())
+        .find(|node| node.is_managed_by_registry && node.state == NodeState::Failed);
+    if let Some(failed) = failed_node {
         lines.push(log_tail(
             &home.join(&format!("nodes/{}/log/node.log", failed.id)),
             0,
         ));
     }
+
     lines.push(format!(
         "The processes keep running, and log to {}. Run `axolotl up` again to keep waiting, or `axolotl down` to stop them.",
         home.path().display()

@@ -28,7 +28,7 @@ use crate::local::{
 };
 
 /// Interval at which a starting service is checked.
-const POLL: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Lines of its log that are shown when a service exits.
 const LOG_LINES: usize = 15;
 
@@ -39,50 +39,60 @@ pub(super) struct Services {
     pub(super) registry: Member,
 }
 
-/// Starts what is missing. The caller holds the lock of the home.
+/// Starts the services that do not run. The caller must hold the home's lock.
 ///
 /// # Errors
-/// When a service exits at its start. Those that run are supervised even then.
+/// When a service exits at its start. The running services are supervised even then.
 pub(super) async fn ensure(
     home: &Home,
     args: &Startup,
     description: &Description,
 ) -> anyhow::Result<Services> {
     let runs = |role| members::find(home, role).is_some();
+
+    // Stop the supervisor first, so that only one process at a time starts services.
     if !Role::SERVICES.into_iter().all(runs) {
-        stop::end(home, &[Role::Supervisor]).await;
+        stop::terminate(home, &[Role::Supervisor]).await;
     }
-    let start = async |role, launch: Launch| match members::find(home, role) {
+
+    let find_or_start = async |role, launch: Launch| match members::find(home, role) {
         Some(running) => Ok(running),
         None => start(home, role, &launch, args.timeout).await,
     };
     let services = async {
-        // The gateway first: wrong settings of it then leave no chain behind, and no node takes its port.
-        let gateway = start(Role::Gateway, gateway(home, args, description)?).await?;
-        let launch = registry(home, args, description)?;
+        // Start the gateway first. If its settings are wrong, no chain is left behind, and no node
+        // can take its port.
+        let gateway =
+            find_or_start(Role::Gateway, gateway_launch(home, args, description)?).await?;
+
+        let launch = registry_launch(home, args, description)?;
         let running = members::find(home, Role::Registry).map(|running| running.launch);
-        let saved = in_effect(
+        let saved = settings_in_effect(
             args.plan.catalogue(),
             running.as_ref().unwrap_or(&launch),
             &gateway.launch,
             description,
         );
         // A full disk must not keep the registry from starting.
-        if let Err(error) = hand_over(home, &saved.located_in(home.path())) {
+        if let Err(error) = save_for_backups(home, &saved.located_in(home.path())) {
             let _ = remove_if_there(&home.join("registry").join(PLAN_FILE));
             output::note(&format!(
                 "warning: {error:#}; backups lack the gateway's settings until the next `axolotl up`"
             ));
         }
-        let registry = start(Role::Registry, launch).await?;
+
+        let registry = find_or_start(Role::Registry, launch).await?;
         anyhow::Ok(Services { gateway, registry })
     };
     let services = services.await;
+
     if services.is_err() && !home.has_store() {
-        // The directory would pass for a chain. It stays if anything else is in it.
+        // A leftover `registry` directory would be mistaken for a chain. The directory stays if it
+        // holds anything besides the saved settings.
         let _ = fs::remove_file(home.join("registry").join(PLAN_FILE))
             .and_then(|()| fs::remove_dir(home.join("registry")));
     }
+
     if runs(Role::Supervisor) {
         return services;
     }
@@ -91,8 +101,9 @@ pub(super) async fn ensure(
     supervised.map(|()| services)
 }
 
-/// Returns the settings that these services run with. The plan may lack some, if an earlier command started one of them.
-fn in_effect(
+/// Returns the settings that the registry and the gateway run with. This command's plan may lack
+/// some of the settings, if an earlier command started one of the services.
+fn settings_in_effect(
     catalogue: &Catalogue,
     registry: &Launch,
     gateway: &Launch,
@@ -100,7 +111,8 @@ fn in_effect(
 ) -> SavedSettings {
     let [registry, gateway] = [registry, gateway]
         .map(|launch| Sources::new(catalogue.clone(), launch.environment.clone()));
-    let least = least_nodes(description.nodes);
+    let default_min_nodes = default_min_nodes(description.nodes);
+
     SavedSettings::new(catalogue, |role| {
         let mut values = match role {
             settings::Role::Gateway => gateway.of(role),
@@ -114,7 +126,7 @@ fn in_effect(
             _ => plan::given(&registry, role),
         };
         values.retain(|name, value| {
-            let is_default = name == "MIN_NODES" && value.text == least;
+            let is_default = name == "MIN_NODES" && value.text == default_min_nodes;
             !is_default && !Launcher::Processes.decides(catalogue, role, name)
         });
         values
@@ -122,18 +134,20 @@ fn in_effect(
 }
 
 /// Gives the registry the settings of every role, for its backups.
-fn hand_over(home: &Home, saved: &SavedSettings) -> anyhow::Result<()> {
+fn save_for_backups(home: &Home, saved: &SavedSettings) -> anyhow::Result<()> {
     let directory = home.join("registry");
-    let (file, json) = (directory.join(PLAN_FILE), saved.to_json());
+    let file = directory.join(PLAN_FILE);
+    let json = saved.to_json();
     if fs::read(&file).is_ok_and(|old| old == json) {
         return Ok(());
     }
+
     create_private_dir(&directory)?;
     Ok(write_atomic(&file, &json)?)
 }
 
 /// Returns the default of `MIN_NODES` for this number of validators.
-fn least_nodes(nodes: usize) -> String {
+fn default_min_nodes(nodes: usize) -> String {
     nodes.min(2).to_string()
 }
 
@@ -144,45 +158,51 @@ async fn start(
     launch: &Launch,
     timeout: Duration,
 ) -> anyhow::Result<Member> {
-    let started = Instant::now();
-    let log_from = fs::metadata(role.log(home)).map_or(0, |log| log.len());
+    let started_at = Instant::now();
+    let log_offset = fs::metadata(role.log(home)).map_or(0, |log| log.len());
+
     if let Some(service) = members::spawn(home, role, launch).await? {
         while service.is_alive() {
-            if started.elapsed() >= timeout || TcpStream::connect(service.address).await.is_ok() {
+            if started_at.elapsed() >= timeout || TcpStream::connect(service.address).await.is_ok()
+            {
                 return Ok(service);
             }
-            sleep(POLL).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
-    Err(exit_error(home, role, log_from))
+    Err(exit_error(home, role, log_offset))
 }
 
-/// Returns the error for a service that exited, with the last lines that it logged from this byte on.
-pub(super) fn exit_error(home: &Home, role: Role, log_from: u64) -> anyhow::Error {
-    anyhow!("the {role} exited. {}", log_tail(&role.log(home), log_from))
+/// Returns the error for a service that exited, with the last lines of its log after `log_offset`.
+pub(super) fn exit_error(home: &Home, role: Role, log_offset: u64) -> anyhow::Error {
+    anyhow!(
+        "the {role} exited. {}",
+        log_tail(&role.log(home), log_offset)
+    )
 }
 
-/// Quotes the last lines of a log from this byte on.
-pub(super) fn log_tail(path: &Path, log_from: u64) -> String {
+/// Quotes the last lines of a log, ignoring its first `log_offset` bytes.
+pub(super) fn log_tail(path: &Path, log_offset: u64) -> String {
     let mut text = String::new();
     let read = File::open(path).and_then(|mut log| {
-        log.seek(SeekFrom::Start(log_from))?;
+        log.seek(SeekFrom::Start(log_offset))?;
         log.read_to_string(&mut text)
     });
     let text = read.map_or_else(|error| error.to_string(), |_| text);
+
     let lines: Vec<&str> = text.lines().collect();
     let tail = lines[lines.len().saturating_sub(LOG_LINES)..].join("\n");
     format!("Last lines of {}:\n{tail}", path.display())
 }
 
-/// Describes a subcommand that runs in the home, with the settings of a role.
-pub(super) fn in_home(
+/// Returns how to launch a subcommand of this program in the home, with the settings of a role.
+pub(super) fn launch_in_home(
     home: &Home,
     args: &Startup,
     role: settings::Role,
-    words: &[&str],
+    arguments: &[&str],
 ) -> anyhow::Result<Launch> {
-    let mut launch = Launch::own(words, args.environment.clone(), home.path())?;
+    let mut launch = Launch::own(arguments, args.environment.clone(), home.path())?;
     launch.set(HOME_VARIABLE, home.path());
     for (name, value) in args.plan.of(role) {
         launch.set(name, &value.text);
@@ -191,14 +211,14 @@ pub(super) fn in_home(
 }
 
 /// Returns the registry's settings that `up` decides.
-pub(super) fn of_registry(
+pub(super) fn implied_registry_settings(
     home: &Home,
     plan: &Plan,
     nodes: usize,
     port: u16,
 ) -> anyhow::Result<[(&'static str, OsString); 7]> {
     let program = Launch::own(&[], Environment::new(), home.path())?.program;
-    let least = least_nodes(nodes);
+    let default_min_nodes = default_min_nodes(nodes);
     Ok([
         ("PORT", port.to_string().into()),
         ("RUNTIME", "process".into()),
@@ -209,20 +229,26 @@ pub(super) fn of_registry(
         (
             "MIN_NODES",
             plan.text(settings::Role::Registry, "MIN_NODES")
-                .unwrap_or(&least)
+                .unwrap_or(&default_min_nodes)
                 .into(),
         ),
     ])
 }
 
-fn registry(home: &Home, args: &Startup, description: &Description) -> anyhow::Result<Launch> {
-    let mut launch = in_home(home, args, settings::Role::Registry, &["registry", "serve"])?;
-    let of_nodes = args.plan.of(settings::Role::Node).iter();
+/// Returns how to launch the registry, which passes the nodes' settings on to them.
+fn registry_launch(
+    home: &Home,
+    args: &Startup,
+    description: &Description,
+) -> anyhow::Result<Launch> {
+    let mut launch = launch_in_home(home, args, settings::Role::Registry, &["registry", "serve"])?;
+
+    let node_settings = args.plan.of(settings::Role::Node).iter();
     launch.set(
         "NODE_ENV",
-        node_env::join(of_nodes.map(|(name, value)| (name.as_str(), value.text.as_str()))),
+        node_env::join(node_settings.map(|(name, value)| (name.as_str(), value.text.as_str()))),
     );
-    for (name, value) in of_registry(
+    for (name, value) in implied_registry_settings(
         home,
         &args.plan,
         description.nodes,
@@ -232,19 +258,27 @@ fn registry(home: &Home, args: &Startup, description: &Description) -> anyhow::R
     }
     launch.set("GATEWAY_PORT", description.port.to_string());
 
-    let given = args.plan.text(settings::Role::Registry, "SPARE_NODES");
-    if let (None, Some(spares)) = (given, description.spares) {
+    // Without a setting, use the number of spares that an earlier start saved.
+    let configured_spares = args.plan.text(settings::Role::Registry, "SPARE_NODES");
+    if let (None, Some(spares)) = (configured_spares, description.spares) {
         launch.set("SPARE_NODES", spares.to_string());
     }
-    match Some(home.join(FORMING_TEMPLATE)).filter(|copy| copy.exists()) {
-        Some(copy) => launch.set("GENESIS_TEMPLATE_FILE", copy),
-        None => launch.unset("GENESIS_TEMPLATE_FILE"),
+
+    let template_copy = home.join(FORMING_TEMPLATE);
+    if template_copy.exists() {
+        launch.set("GENESIS_TEMPLATE_FILE", template_copy);
+    } else {
+        launch.unset("GENESIS_TEMPLATE_FILE");
     }
     Ok(launch)
 }
 
-fn gateway(home: &Home, args: &Startup, description: &Description) -> anyhow::Result<Launch> {
-    let mut launch = in_home(home, args, settings::Role::Gateway, &["gateway"])?;
+fn gateway_launch(
+    home: &Home,
+    args: &Startup,
+    description: &Description,
+) -> anyhow::Result<Launch> {
+    let mut launch = launch_in_home(home, args, settings::Role::Gateway, &["gateway"])?;
     let registry = match members::find(home, Role::Registry) {
         Some(running) => running.address,
         None => SocketAddr::new(host(args, Role::Registry), description.registry_port),
@@ -255,7 +289,7 @@ fn gateway(home: &Home, args: &Startup, description: &Description) -> anyhow::Re
     Ok(launch)
 }
 
-/// Returns the settings that processes which run already do not have.
+/// Returns a finding for each planned setting that a running process does not have.
 pub(super) fn unapplied(catalogue: &Catalogue, plan: &Plan, running: &[Member]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for member in running {
@@ -267,19 +301,26 @@ pub(super) fn unapplied(catalogue: &Catalogue, plan: &Plan, running: &[Member]) 
             directory,
             ..
         } = &member.launch;
-        let value = |name: &str| {
-            let (wanted, own) = (plan.text(role, name)?, environment.get(OsStr::new(name)));
-            // The genesis is compared by its content, and what runs keeps its port. The registry warns of its nodes.
+
+        let applied_value = |name: &str| {
+            let wanted = plan.text(role, name)?;
+            let actual = environment.get(OsStr::new(name));
+
+            // The genesis is compared by its content instead, and a running gateway keeps its port.
+            // The registry warns of nodes with stale settings, so only security settings count.
             let is_exempt = ["GENESIS_TEMPLATE_FILE", "DEV_CHAIN_ID", "GATEWAY_PORT"]
                 .contains(&name)
                 || (member.role == Role::Node && !catalogue.is::<Security>(name));
-            (is_exempt || directory.join(own?) == directory.join(wanted)).then(|| wanted.to_owned())
+            // Compare the values as paths, so that a relative path equals its absolute form.
+            (is_exempt || directory.join(actual?) == directory.join(wanted))
+                .then(|| wanted.to_owned())
         };
-        for finding in plan.unapplied(role, value) {
-            if findings
+
+        for finding in plan.unapplied(role, applied_value) {
+            let is_listed = findings
                 .iter()
-                .all(|known: &Finding| known.name != finding.name)
-            {
+                .any(|listed: &Finding| listed.name == finding.name);
+            if !is_listed {
                 findings.push(finding);
             }
         }
@@ -287,14 +328,15 @@ pub(super) fn unapplied(catalogue: &Catalogue, plan: &Plan, running: &[Member]) 
     findings
 }
 
+/// Returns the IP address at which a service is reached from this machine.
 fn host(args: &Startup, role: Role) -> IpAddr {
-    let named = role
+    let bind_address = role
         .of_settings()
         .and_then(|role| args.plan.text(role, "BIND_ADDR")?.parse().ok());
-    named.map_or(members::DEFAULT_HOST, asked_at)
+    bind_address.map_or(members::DEFAULT_HOST, asked_at)
 }
 
-/// Checks that the port for a new service is free; else says which chain has it.
+/// Checks that the port for a new service is free. The error names any chain that uses the port.
 pub(crate) fn check_port(args: &Startup, role: Role) -> anyhow::Result<()> {
     let (port, setting) = match role {
         Role::Registry => (args.registry_port, "--registry-port or REGISTRY_PORT"),
@@ -306,9 +348,12 @@ pub(crate) fn check_port(args: &Startup, role: Role) -> anyhow::Result<()> {
     if error.kind() == std::io::ErrorKind::AddrNotAvailable {
         return Err(error).context("BIND_ADDR is not an address of this machine");
     }
-    let others = members::all().into_iter();
-    let others = others.filter(|other| other.role == role && other.address.port() == port);
-    let others: String = others.map(|other| format!(" ({other})")).collect();
+
+    let others: String = members::all()
+        .into_iter()
+        .filter(|other| other.role == role && other.address.port() == port)
+        .map(|other| format!(" ({other})"))
+        .collect();
     bail!(
         "port {port}: {error}{others}. Stop the process that uses it, or choose another one with {setting}"
     )

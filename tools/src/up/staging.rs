@@ -1,4 +1,5 @@
-//! The directory in which a restore prepares a registry, and after a restart its validators, before they replace a site's own.
+//! The directory in which a restore prepares a registry before it replaces the site's own. A
+//! restart of the chain prepares its new validators there too.
 //!
 //! ```text
 //! restart.json         the signed record, to which holders of offline keys add their approvals
@@ -61,7 +62,7 @@ impl Staging {
             .transpose()
     }
 
-    /// Returns the command that gives up a restart which is not ready.
+    /// Returns the shell command that discards a restart which is not marked ready.
     pub(crate) fn discard(&self) -> String {
         format!("rm -r {}", quoted(&self.0.to_string_lossy()))
     }
@@ -77,7 +78,8 @@ impl Staging {
         self.0.join(READY).exists()
     }
 
-    /// Commits to the move. The mark holds the time, which names the directory of what is replaced.
+    /// Commits to moving the staged data into place. The marker file holds the current time, which
+    /// names the directory that receives the replaced data.
     pub(crate) fn mark_ready(&self) -> anyhow::Result<()> {
         let time = humantime::format_rfc3339_millis(SystemTime::now()).to_string();
         Ok(write_atomic(
@@ -86,7 +88,7 @@ impl Staging {
         )?)
     }
 
-    /// Creates and returns the directory for what is replaced.
+    /// Creates and returns the directory that receives the replaced data.
     pub(crate) fn superseded(&self) -> anyhow::Result<PathBuf> {
         let mark = self.0.join(READY);
         let path = self
@@ -97,24 +99,28 @@ impl Staging {
         Ok(path)
     }
 
-    /// Refuses an ordinary start that would form a new chain, or run half of the old site.
+    /// Refuses an ordinary start while a restart is unfinished. Such a start would form a new
+    /// chain, or run half of the old site.
     pub(crate) fn check_absent(&self, has_registry: bool) -> anyhow::Result<()> {
         let path = self.0.display();
         ensure!(
             !self.is_ready(),
             "{path} holds an unfinished restart; repeat the command that began it"
         );
-        let mut traces = [self.0.clone(), self.0.with_file_name(WORK)].into_iter();
-        if let Some(trace) = traces.find(|trace| !has_registry && trace.exists()) {
+
+        let leftover = [self.0.clone(), self.0.with_file_name(WORK)]
+            .into_iter()
+            .find(|directory| !has_registry && directory.exists());
+        if let Some(leftover) = leftover {
             bail!(
                 "{0} holds an unfinished restart: repeat `axolotl restore …` or `axolotl up --from-snapshot …`, or discard it with `rm -r {0}`",
-                quoted(&trace.to_string_lossy())
+                quoted(&leftover.to_string_lossy())
             );
         }
         Ok(())
     }
 
-    /// Moves what is ready into a home, the registry last. Each step can be repeated.
+    /// Moves the staged data into a home, the registry last. Each step is safe to repeat.
     pub(crate) fn publish(&self, home: &Home, args: &Startup) -> anyhow::Result<()> {
         if let Some(signed) = self.restart()? {
             home.describe(&Description {
@@ -125,20 +131,23 @@ impl Staging {
                 detached: args.detach,
             })?;
         }
+
         for name in ["nodes", "registry"] {
-            let (new, place) = (self.0.join(name), home.join(name));
-            if !new.exists() {
+            let staged = self.0.join(name);
+            let destination = home.join(name);
+            if !staged.exists() {
                 continue;
             }
-            if place.exists() {
+
+            if destination.exists() {
                 let old = self.superseded()?.join(name);
-                fs::rename(&place, &old).at("move", &place)?;
+                fs::rename(&destination, &old).at("move", &destination)?;
                 output::note(&format!(
                     "The old data is kept in {}; never start it again.",
                     old.display()
                 ));
             }
-            fs::rename(new, &place).at("move to", &place)?;
+            fs::rename(staged, &destination).at("move to", &destination)?;
             sync_dir(home.path())?;
         }
         self.remove()

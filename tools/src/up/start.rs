@@ -44,24 +44,30 @@ pub(super) async fn start(
     args: &Startup,
     sources: &Sources,
 ) -> anyhow::Result<Started> {
-    let begun = Instant::now();
+    let started_at = Instant::now();
     let _lock = home.lock("start")?;
     home.check_readable()?;
     Staging::of(&args.site)?.check_absent(home.has_store())?;
-    let (known, genesis) = (home.description(), home.genesis());
-    let made = home.validators();
-    let asked = args.nodes.map(usize::from);
-    if let (Some(made), Some(asked)) = (made, asked) {
+
+    let saved_description = home.description();
+    let genesis = home.genesis();
+    let existing_validators = home.validators();
+    let requested_validators = args.nodes.map(usize::from);
+    if let (Some(existing), Some(requested)) = (existing_validators, requested_validators) {
         ensure!(
-            made == asked,
-            "the chain in {} was created with {made} validators, not {asked}. Omit --nodes; `axolotl scale \
-             {asked}` changes the number",
+            existing == requested,
+            "the chain in {} was created with {existing} validators, not {requested}. Omit --nodes; `axolotl scale \
+             {requested}` changes the number",
             home.path().display()
         );
     }
+
     let running = members::of(home);
     let find = |role| running.iter().find(|member| member.role == role);
-    let (registry, gateway) = (find(Role::Registry), find(Role::Gateway));
+    let registry = find(Role::Registry);
+    let gateway = find(Role::Gateway);
+
+    // Refuse a home that has lost part of its data, or that something else uses.
     if let Some(registry) = registry {
         ensure!(
             home.has_store(),
@@ -78,7 +84,8 @@ pub(super) async fn start(
             home.path().display(),
             strangers.join("\n")
         );
-        // The registry would refuse too, but only after creating a key that is in the way of a restore.
+        // The registry would refuse too, but only after creating an authority key, which would then
+        // obstruct a restore.
         ensure!(
             home.has_store() || home.nodes_with_chain().is_empty(),
             "{} holds the nodes of a chain, but not its registry (orphaned_data).\n{}",
@@ -92,59 +99,72 @@ pub(super) async fn start(
          `axolotl restore BACKUP`. To start a new chain instead, run `axolotl down --home {0}` and delete {0}/gateway",
         home.quoted()
     );
+
     // Without a node's copy of the genesis, only the registry can tell whether the chain is new.
     match (args.template(), &genesis) {
-        (Some(file), None) if home.has_store() && made.is_some() => drop(read_template(file)?),
+        (Some(file), None) if home.has_store() && existing_validators.is_some() => {
+            drop(read_template(file)?);
+        }
         (file, genesis) => template::check(args, file, genesis.as_ref())?,
     }
     report(
         &services::unapplied(&sources.catalogue, &args.plan, &running),
         Vec::new(),
     )?;
+
     let mut description = Description {
-        nodes: made.or(asked).unwrap_or(DEFAULT_NODES),
+        nodes: existing_validators
+            .or(requested_validators)
+            .unwrap_or(DEFAULT_NODES),
         spares: args
             .spares
-            .or(known.as_ref().and_then(|known| known.spares)),
-        // What runs keeps its ports, whatever the settings say now.
+            .or(saved_description.as_ref().and_then(|saved| saved.spares)),
+        // A running service keeps its port, even if the settings name another.
         registry_port: registry.map_or(args.registry_port, |registry| registry.address.port()),
         port: gateway.map_or(args.port, |gateway| gateway.address.port()),
         detached: args.detach,
     };
-    if registry.is_some() && gateway.is_some() && known.as_ref().is_some_and(|known| known.detached)
-    {
-        // A chain in the background stays there, also when somebody looks at it.
+    let was_detached = saved_description
+        .as_ref()
+        .is_some_and(|saved| saved.detached);
+    if registry.is_some() && gateway.is_some() && was_detached {
+        // A chain that runs in the background stays there, even after an `up` without `--detach`.
         description.detached = true;
     }
+
     for (role, port) in [
         (Role::Registry, args.registry_port),
         (Role::Gateway, args.port),
     ] {
-        // The supervisor may be restarting it on that port at this moment.
-        let is_back = || members::find(home, role).is_some_and(|back| back.address.port() == port);
+        // The port may be in use because the supervisor has just restarted the service.
+        let was_restarted =
+            || members::find(home, role).is_some_and(|member| member.address.port() == port);
         if find(role).is_none()
-            && let Err(taken) = services::check_port(args, role)
-            && !is_back()
+            && let Err(port_in_use) = services::check_port(args, role)
+            && !was_restarted()
         {
-            return Err(taken);
+            return Err(port_in_use);
         }
     }
+
+    // The checks have passed. Save what the services and later commands need.
     home.describe(&description)?;
-    let copy = home.join(FORMING_TEMPLATE);
-    if let Some(file) = args
-        .template()
-        .filter(|_| genesis.is_none() && registry.is_none())
+    let template_copy = home.join(FORMING_TEMPLATE);
+    if let Some(file) = args.template()
+        && genesis.is_none()
+        && registry.is_none()
     {
-        copy_text(file, &copy)?;
+        copy_text(file, &template_copy)?;
     }
     args.site.remember(sources)?;
     if registry.is_none() || gateway.is_none() {
         args.site.track_protection(&args.plan)?;
     }
+
     if registry.is_none() {
         let nodes = running.iter().filter(|member| member.role == Role::Node);
         let path = home.path().display();
-        args.note(&match (nodes.count(), made) {
+        args.note(&match (nodes.count(), existing_validators) {
             (0, Some(_)) => format!("Starting the chain in {path} …"),
             (0, None) => format!(
                 "Starting a new chain of {} validators in {path} …",
@@ -155,34 +175,40 @@ pub(super) async fn start(
             }
         });
     }
+
     let services = Box::pin(services::ensure(home, args, &description)).await;
     if services.is_err() && running.is_empty() {
         stop::stop(home, true).await?;
-        remove_if_there(&copy)?;
-        // No chain was started: the next start may choose another number of validators, or another genesis.
-        if made.is_none() && !home.join("nodes").exists() {
-            // The file stays as the mark that allows a wipe.
+        remove_if_there(&template_copy)?;
+
+        // If no chain was created, clear the description, so that the next start may choose another
+        // number of validators, or another genesis.
+        if existing_validators.is_none() && !home.join("nodes").exists() {
+            // Keep the file itself: it marks the home as one that `down --wipe` may delete.
             let _ = fs::write(home.join("home.json"), "{}");
         }
     }
     let mut services = services?;
-    let (status, url) = Box::pin(ready::wait(home, args, &mut services)).await?;
-    remove_if_there(&copy)?;
-    if genesis.is_none() && made.is_some() && args.template().is_some() {
-        // An earlier start may have formed the chain.
+
+    let (status, gateway_url) = Box::pin(ready::wait(home, args, &mut services)).await?;
+    remove_if_there(&template_copy)?;
+    if genesis.is_none() && existing_validators.is_some() && args.template().is_some() {
+        // An earlier start may have formed the chain from another template.
         template::check(args, args.template(), home.genesis().as_ref())?;
     }
+
     let is_new = |member: &members::Member| running.iter().all(|old| old.pid != member.pid);
     let chain = Chain {
-        is_news: members::of(home).iter().any(is_new),
+        has_started_anything: members::of(home).iter().any(is_new),
         registry_url: format!("http://{}", services.registry.address),
-        url,
+        gateway_url,
         status,
-        took: begun.elapsed(),
+        startup_time: started_at.elapsed(),
     };
     if let Ok(registry) = local::client(&services.registry) {
         ready::await_archiver(&registry, &chain.status).await;
     }
+
     Ok(Started {
         description,
         services,

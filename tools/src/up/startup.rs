@@ -1,4 +1,5 @@
-//! A start of a chain with its settings resolved: what `up` and `restore` both hand to the code that starts processes and containers.
+//! The resolved arguments and settings of a chain's start. Both `up` and `restore` hand them to the
+//! code that starts processes and containers.
 
 use std::{
     net::Ipv4Addr,
@@ -28,9 +29,9 @@ const NODE_PORT_SETTINGS: [&str; 3] = ["P2P_PORT_BASE", "HTTP_PORT_BASE", "RPC_P
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Starter {
     Up,
-    /// `up --from-snapshot`, whose `--genesis` is a document and no template.
+    /// `up --from-snapshot`, whose `--genesis` is a finished genesis document, not a template.
     FromSnapshot,
-    /// `restore`, which also sees to a takeover or recovery.
+    /// `restore`, which also carries out a takeover or recovery.
     Restore,
 }
 
@@ -44,7 +45,7 @@ pub(crate) struct Overrides {
     pub(crate) silent: bool,
 }
 
-/// See the [module](self). [`UpArgs`] describes the fields that it shares.
+/// The resolved arguments and settings of a start. [`UpArgs`] documents the fields that both have.
 #[derive(Clone, Debug)]
 pub(crate) struct Startup {
     pub(crate) site: SiteArgs,
@@ -62,12 +63,12 @@ pub(crate) struct Startup {
     pub(super) liveness_timeout: Duration,
     pub(super) output: OutputArgs,
     pub(super) colour: ColourArgs,
-    /// The caller's variables that are no settings of a service.
+    /// The caller's environment variables, without those that are settings of a service.
     pub(super) environment: Environment,
     /// The settings of each role.
     pub(crate) plan: Plan,
-    /// Whether a template was named, but no longer exists.
-    pub(super) lost_template: bool,
+    /// Whether a template was named, but its file is gone.
+    pub(super) is_template_lost: bool,
 }
 
 impl Startup {
@@ -85,7 +86,7 @@ impl Startup {
         Ok(startup)
     }
 
-    /// Returns the start of a restored site, in the background. Adds the overrides to the settings.
+    /// Resolves the detached start of a restored site, and adds the overrides to the settings.
     pub(crate) fn of_restore(
         site: &SiteArgs,
         overrides: Overrides,
@@ -96,6 +97,7 @@ impl Startup {
         values.remove(TEMPLATE);
         let defaults = UpArgs::read(&values, &settings.sources)
             .map_err(|faults| anyhow::anyhow!(faults.lines.join("\n")))?;
+
         let mut startup = Self {
             site: site.clone(),
             starter: Starter::Restore,
@@ -114,9 +116,10 @@ impl Startup {
 
     fn unresolved(args: UpArgs) -> Self {
         Self {
-            starter: match args.restarts() {
-                true => Starter::FromSnapshot,
-                false => Starter::Up,
+            starter: if args.restarts() {
+                Starter::FromSnapshot
+            } else {
+                Starter::Up
             },
             site: args.site,
             nodes: args.nodes,
@@ -134,36 +137,39 @@ impl Startup {
             colour: args.colour,
             environment: Environment::default(),
             plan: Plan::default(),
-            lost_template: false,
+            is_template_lost: false,
         }
     }
 
     /// Returns the genesis template, if one was named.
     pub(super) fn template(&self) -> Option<&Path> {
-        let file = self
-            .genesis
+        if self.starter != Starter::Up {
+            return None;
+        }
+        self.genesis
             .as_deref()
-            .filter(|file| !file.as_os_str().is_empty());
-        file.filter(|_| self.starter == Starter::Up)
+            .filter(|file| !file.as_os_str().is_empty())
     }
 
-    /// Whether the data was just restored. The start then counts only once the registry heals again, and old blocks may be missing.
+    /// Returns whether the data was just restored, by `restore` or `up --from-snapshot`. The start
+    /// is then complete only once the registry heals again, and old blocks may be missing.
     pub(super) fn is_restored(&self) -> bool {
         self.starter != Starter::Up
     }
 
-    /// Whether `axolotl restore` starts the chain.
+    /// Returns whether `axolotl restore` starts the chain.
     pub(super) fn is_restore(&self) -> bool {
         self.starter == Starter::Restore
     }
 
-    /// Distributes the settings, with the flags that outrank them.
+    /// Applies the flags, which override the settings, and works out the settings of each role.
     fn resolve(
         &mut self,
         settings: &mut Settings,
         mut environment: Environment,
     ) -> anyhow::Result<()> {
-        // An empty setting means "none". An empty flag is a shell variable that was not set.
+        // An empty template setting means "none", but an empty `--genesis` is refused: it comes
+        // from a shell variable that was not set.
         let has_setting = environment.contains_key(std::ffi::OsStr::new(TEMPLATE))
             || settings
                 .sources
@@ -171,19 +177,21 @@ impl Startup {
                 .iter()
                 .chain(&settings.sources.env_file)
                 .any(|file| file.entries.iter().any(|entry| entry.name == TEMPLATE));
+        let is_genesis_empty = self
+            .genesis
+            .as_ref()
+            .is_some_and(|file| file.as_os_str().is_empty());
         anyhow::ensure!(
-            has_setting
-                || self
-                    .genesis
-                    .as_ref()
-                    .is_none_or(|file| !file.as_os_str().is_empty()),
+            has_setting || !is_genesis_empty,
             "--genesis is empty; name a file, or omit the flag for a development chain"
         );
+
         template::locate(self, &mut settings.sources)?;
         self.timeout = self
             .timeout
             .saturating_add(template::loading_time(self.template()));
         let template = self.template().map(std::path::absolute).transpose()?;
+
         self.choose_ports(&mut settings.sources)?;
         for (name, flag) in [
             ("DEV_CHAIN_ID", self.chain_id.map(|id| id.to_string())),
@@ -196,10 +204,13 @@ impl Startup {
                 template.map(|file| file.to_string_lossy().into_owned()),
             ),
         ] {
-            flag.into_iter()
-                .for_each(|value| settings.sources.set(name, value));
+            if let Some(value) = flag {
+                settings.sources.set(name, value);
+            }
         }
         self.plan = self.site.plan(settings)?;
+
+        // Services get their settings from the plan, so remove those from the environment.
         let catalogue = &settings.sources.catalogue;
         let is_setting = |name: &str| {
             let name = name.trim_start_matches('\u{feff}');
@@ -216,7 +227,8 @@ impl Startup {
     /// otherwise those of the last start.
     fn choose_ports(&mut self, sources: &mut Sources) -> anyhow::Result<()> {
         let is_named = |name| sources.get(settings::Role::Launcher, name).is_some();
-        let (has_port, has_registry_port) = (is_named("GATEWAY_PORT"), is_named("REGISTRY_PORT"));
+        let has_port = is_named("GATEWAY_PORT");
+        let has_registry_port = is_named("REGISTRY_PORT");
         let wants_free_ports = self.port == ANY_PORT;
 
         if let Some([port, registry_port]) = self.site.ports(sources) {
@@ -245,14 +257,14 @@ impl Startup {
                     !self.site.docker,
                     "port 0 is for a chain of processes; with --docker, name the ports"
                 );
-                // Free on every address, whichever BIND_ADDR names.
+                // Reserve a port that is free on every address, whichever one BIND_ADDR names.
                 *port = free_port::reserve(Ipv4Addr::UNSPECIFIED.into())?;
             }
         }
         Ok(())
     }
 
-    /// Prints progress, unless that is turned off.
+    /// Prints progress, unless `--silent` or `--json` was given.
     pub(crate) fn note(&self, text: &str) {
         if !self.silent && !self.output.json {
             output::note(text);

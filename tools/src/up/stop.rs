@@ -1,4 +1,4 @@
-//! Ends the processes of a chain, in order, and removes it.
+//! Stops the processes of a chain in the right order, and deletes its data on request.
 
 use std::{
     fs,
@@ -20,47 +20,54 @@ use crate::local::{
     site,
 };
 
-/// A node takes 8 s at most to stop.
+/// Timeout of a graceful stop. A node takes 8 s at most.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// Timeout for asking a replica about the others.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout of a process after SIGKILL.
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);
-/// Interval at which processes are looked at.
-const POLL: Duration = Duration::from_millis(50);
+/// Interval at which processes are checked.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Ends all processes of a home. Returns whether there were any.
+/// Stops all processes of a home. Returns whether there were any.
 ///
 /// # Errors
 /// When something uses the home that cannot be stopped from here.
 pub(crate) async fn stop(home: &Home, is_silent: bool) -> anyhow::Result<bool> {
     home.check_readable()?;
-    end(home, &[Role::Supervisor]).await;
+    terminate(home, &[Role::Supervisor]).await;
+
+    // Resume every process, because a suspended process cannot shut down.
     let running = members::of(home);
-    // A suspended process cannot shut down.
-    running
-        .iter()
-        .for_each(|member| member.signal(Signal::CONT));
+    for member in &running {
+        member.signal(Signal::CONT);
+    }
+
     if let Some(registry) = running.iter().find(|member| member.role == Role::Registry) {
         if !is_silent {
             output::note("Stopping the nodes …");
         }
         if runs_shared_registry(home).await {
-            // It would pass the call on to the active replica, and end all healing.
+            // Do not ask for a shutdown: this replica would forward the request to the active
+            // replica, which would end all healing.
         } else if local::command(registry, "/shutdown").await.is_err() {
             output::note("the registry did not shut its nodes down; they are stopped directly");
-        } else if !gone(home, &[Role::Node], STOP_TIMEOUT).await {
+        } else if !wait_for_exit(home, &[Role::Node], STOP_TIMEOUT).await {
             output::note("some nodes did not stop in time; they are stopped directly");
         }
-        // The registry first: it would start again what is stopped behind its back.
-        end(home, &[Role::Registry]).await;
+
+        // Stop the registry before any remaining nodes, which it would otherwise restart.
+        terminate(home, &[Role::Registry]).await;
     }
-    if members::of(home)
+
+    let has_running_nodes = members::of(home)
         .iter()
-        .any(|member| member.role == Role::Node)
-    {
-        end(home, &[Role::Node]).await;
-        // A node that ends in order leaves a mark, and a registry would leave it alone for ever. Nobody has asked for that.
+        .any(|member| member.role == Role::Node);
+    if has_running_nodes {
+        terminate(home, &[Role::Node]).await;
+
+        // A node that exits gracefully leaves a `stopped` marker, and a registry never restarts
+        // such a node. Remove the markers, because nobody asked for these nodes to stay stopped.
         for node in fs::read_dir(home.join("nodes"))
             .into_iter()
             .flatten()
@@ -69,56 +76,59 @@ pub(crate) async fn stop(home: &Home, is_silent: bool) -> anyhow::Result<bool> {
             let _ = fs::remove_file(node.path().join("data/stopped"));
         }
     }
-    end(home, &[Role::Gateway]).await;
+
+    terminate(home, &[Role::Gateway]).await;
     if !running.is_empty() {
         // `/proc` stops describing an exiting process before its locks are released.
-        within(KILL_TIMEOUT, || members::strangers(home).is_empty()).await;
+        wait_until(KILL_TIMEOUT, || members::strangers(home).is_empty()).await;
     }
-    let mut left: Vec<String> = members::of(home).iter().map(Member::to_string).collect();
-    left.extend(members::strangers(home));
+
+    let mut remaining: Vec<String> = members::of(home).iter().map(Member::to_string).collect();
+    remaining.extend(members::strangers(home));
     ensure!(
-        left.is_empty(),
+        remaining.is_empty(),
         "{} is still in use; nothing was removed:\n{}\nStop that where it was started, or as its user, then run this again",
         home.path().display(),
-        left.join("\n")
+        remaining.join("\n")
     );
     Ok(!running.is_empty())
 }
 
-async fn gone(home: &Home, roles: &[Role], limit: Duration) -> bool {
+/// Waits until no process with one of `roles` runs. Returns whether they all exited in time.
+async fn wait_for_exit(home: &Home, roles: &[Role], timeout: Duration) -> bool {
     let has_role = |member: &Member| roles.contains(&member.role);
-    within(limit, || !members::of(home).iter().any(has_role)).await
+    wait_until(timeout, || !members::of(home).iter().any(has_role)).await
 }
 
 /// Waits for a condition. Returns whether it held in time.
-async fn within(limit: Duration, holds: impl Fn() -> bool) -> bool {
-    let deadline = Instant::now() + limit;
+async fn wait_until(timeout: Duration, holds: impl Fn() -> bool) -> bool {
+    let deadline = Instant::now() + timeout;
     while !holds() {
         if Instant::now() >= deadline {
             return false;
         }
-        sleep(POLL).await;
+        sleep(POLL_INTERVAL).await;
     }
     true
 }
 
-/// Ends processes: in order, or else with SIGKILL.
-pub(super) async fn end(home: &Home, roles: &[Role]) {
-    for (signal, limit) in [(Signal::TERM, STOP_TIMEOUT), (Signal::KILL, KILL_TIMEOUT)] {
+/// Stops the processes with one of `roles`: with SIGTERM, and with SIGKILL if they do not exit.
+pub(super) async fn terminate(home: &Home, roles: &[Role]) {
+    for (signal, timeout) in [(Signal::TERM, STOP_TIMEOUT), (Signal::KILL, KILL_TIMEOUT)] {
         for member in members::of(home) {
             if roles.contains(&member.role) {
                 member.signal(signal);
                 member.signal(Signal::CONT);
             }
         }
-        if gone(home, roles, limit).await {
+        if wait_for_exit(home, roles, timeout).await {
             return;
         }
     }
 }
 
-/// Whether the home's registry is a replica whose chain is not this home's to stop: it has no nodes here, or other replicas may
-/// be managing them.
+/// Returns whether the home's registry is a replica that must not shut the chain down, because the
+/// home has no nodes, or other replicas may be managing them.
 async fn runs_shared_registry(home: &Home) -> bool {
     let Some(replica) = members::find(home, Role::Registry).filter(is_replica) else {
         return false;
@@ -126,6 +136,7 @@ async fn runs_shared_registry(home: &Home) -> bool {
     if members::find(home, Role::Node).is_none() {
         return true;
     }
+
     let status = async {
         local::client(&replica)?
             .with_timeout(STATUS_TIMEOUT)
@@ -136,7 +147,8 @@ async fn runs_shared_registry(home: &Home) -> bool {
     !status.is_ok_and(|status| status.registry_replicas.len() == 1)
 }
 
-/// Whether a registry's store is in etcd. A single registry refuses to start beside this file.
+/// Returns whether a registry's store is in etcd. The witness file proves it, because a registry
+/// with a local store refuses to start if that file exists.
 fn is_replica(registry: &Member) -> bool {
     registry.directory.join("store_witness.json").exists()
 }
@@ -148,9 +160,10 @@ fn is_replica(registry: &Member) -> bool {
 pub(super) async fn down(home: &Home, wipe: bool) -> anyhow::Result<()> {
     let lock = home.lock("stop")?;
     let path = home.path().display();
+
     if runs_shared_registry(home).await {
-        end(home, &[Role::Supervisor]).await;
-        end(home, &[Role::Registry, Role::Gateway]).await;
+        terminate(home, &[Role::Supervisor]).await;
+        terminate(home, &[Role::Registry, Role::Gateway]).await;
         output::print(
             "Stopped this registry replica. The chain keeps running; `axolotl registry shutdown` on another replica stops its nodes.\n",
         )?;
@@ -162,14 +175,19 @@ pub(super) async fn down(home: &Home, wipe: bool) -> anyhow::Result<()> {
             "{path} holds running nodes, which other replicas may manage; nothing was removed"
         );
     }
-    let stopped = stop(home, false).await;
-    if stopped.inspect_err(|_| lock.iter().for_each(Lock::withdraw))? {
+
+    let had_processes = stop(home, false)
+        .await
+        .inspect_err(|_| lock.iter().for_each(Lock::withdraw))?;
+    if had_processes {
         output::print("Stopped; no process is left.\n")?;
     } else {
         output::print(&format!("Nothing was running: no process of {path}.\n"))?;
-        let others = members::all().into_iter();
-        let others = others.filter(|other| other.role == Role::Registry);
-        let others: Vec<String> = others.map(|other| other.to_string()).collect();
+        let others: Vec<String> = members::all()
+            .into_iter()
+            .filter(|other| other.role == Role::Registry)
+            .map(|other| other.to_string())
+            .collect();
         if !others.is_empty() {
             output::note(&format!(
                 "Other chains run and were left alone:\n{}",
@@ -177,6 +195,7 @@ pub(super) async fn down(home: &Home, wipe: bool) -> anyhow::Result<()> {
             ));
         }
     }
+
     let is_ours = home.is_marked();
     if !wipe {
         if is_ours {
@@ -186,13 +205,15 @@ pub(super) async fn down(home: &Home, wipe: bool) -> anyhow::Result<()> {
         }
         return Ok(());
     }
+
     let has_only = |directory: &Path, names: &[&str]| match fs::read_dir(directory) {
         Ok(entries) => entries
             .flatten()
             .all(|entry| names.iter().any(|name| entry.file_name() == *name)),
         Err(error) => error.kind() == ErrorKind::NotFound,
     };
-    // A registry whose home was moved away still renews its lease at the old path.
+    // Lock and lease files do not count: a registry whose home was moved away still renews its
+    // lease at the old path.
     let is_empty = || {
         has_only(home.path(), &["home.lock", "nodes"])
             && has_only(&home.join("nodes"), &[".runtime"])
@@ -201,21 +222,28 @@ pub(super) async fn down(home: &Home, wipe: bool) -> anyhow::Result<()> {
         is_ours || is_empty(),
         "{path} was not created by `axolotl up`; it is left alone"
     );
+
     if home.path().exists() {
-        let left = home.wipe()?;
-        output::print(&match left.is_empty() {
-            true => format!("Removed {path}.\n"),
-            false => format!(
+        let other_files = home.wipe()?;
+        output::print(&if other_files.is_empty() {
+            format!("Removed {path}.\n")
+        } else {
+            format!(
                 "Removed the chain in {path}. Other files are left alone there: {}.\n",
-                left.join(", ")
-            ),
+                other_files.join(", ")
+            )
         })?;
     }
     Ok(())
 }
 
-/// Refuses to stop the default home in place of the chain that a settings file belongs to.
-pub(super) fn check_meant(home: &Home, sources: &Sources, wipe: bool) -> anyhow::Result<()> {
+/// Refuses to stop the chain in the default home if the given settings file seems to belong to
+/// another chain.
+pub(super) fn check_default_home_is_intended(
+    home: &Home,
+    sources: &Sources,
+    wipe: bool,
+) -> anyhow::Result<()> {
     let Some(file) = sources
         .config
         .as_ref()
@@ -224,6 +252,7 @@ pub(super) fn check_meant(home: &Home, sources: &Sources, wipe: bool) -> anyhow:
         return Ok(());
     };
     let path = file.path.display();
+
     if let Some(chain) = local::LocalChain::processes()
         .iter()
         .find(|chain| chain.remembers(&file.path))
@@ -232,6 +261,7 @@ pub(super) fn check_meant(home: &Home, sources: &Sources, wipe: bool) -> anyhow:
             "{path} started a chain in another home; to stop that, add {chain}"
         )));
     }
+
     let differs = |name, port: u16| {
         file.entries
             .iter()

@@ -1,7 +1,8 @@
 //! The process that restarts a home's registry and gateway when they exit or hang (decision 33).
 //!
-//! It keeps nothing on disk. It reads from `/proc` how each service was started, and restarts it in the same way. `up`
-//! and `down` stop it before they start or stop a service, so only one process does that at a time.
+//! The supervisor keeps nothing on disk. It reads from `/proc` how each service was started, and
+//! restarts the service in the same way. `up` and `down` stop the supervisor before they start or
+//! stop a service, so that only one process at a time does so.
 
 use std::{process::Stdio, time::Duration};
 
@@ -20,15 +21,15 @@ use tokio::{
     time::{Instant, sleep, sleep_until},
 };
 
-use super::liveness::{Liveness, PROBES, Probe};
+use super::liveness::{Liveness, PROBES_PER_TIMEOUT, Probe};
 use crate::local::{
     home::Home,
     launch::{Environment, Launch},
     members::{self, HOME_VARIABLE, Member, Role},
 };
 
-/// Interval at which a process is checked for its exit where that cannot be awaited.
-const EXIT_INTERVAL: Duration = Duration::from_millis(200);
+/// Interval at which a process is polled if its exit cannot be awaited.
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Starts the supervisor of a home, and waits until it has found the services.
 pub(super) async fn spawn(
@@ -39,9 +40,12 @@ pub(super) async fn spawn(
     let timeout = format!("--liveness-timeout={}", format_duration(liveness_timeout));
     let mut launch = Launch::own(&["supervise", &timeout], environment.clone(), home.path())?;
     launch.set(HOME_VARIABLE, home.path());
+
     let log = Role::Supervisor.log(home);
     let child = launch.background(&log)?.stdout(Stdio::piped()).spawn();
     let stdout = child.context("starting the supervisor")?.stdout;
+
+    // The supervisor prints a line once it has found the services.
     let greeting = stdout.expect("it is piped").read_u8().await;
     ensure!(
         greeting.is_ok(),
@@ -53,18 +57,24 @@ pub(super) async fn spawn(
 
 /// Supervises the services that run in a home, until none is left to restart.
 pub(super) async fn run(home: &Home, liveness_timeout: Duration) -> anyhow::Result<()> {
-    let interval = liveness_timeout / PROBES;
+    let probe_interval = liveness_timeout / PROBES_PER_TIMEOUT;
     let supervisor = Supervisor {
         home,
-        http: client_of(Trust::Everybody, None, interval)?,
-        interval,
+        http: client_of(Trust::Everybody, None, probe_interval)?,
+        probe_interval,
     };
     let mut services = members::of(home);
     services.retain(|member| Role::SERVICES.contains(&member.role));
-    // An interrupted `up` no longer reads this.
+
+    // Ignore a failure to print: an `up` that was interrupted has closed the pipe.
     let _ = output::print("ready\n");
     tokio::spawn(log_files::rotate_own());
-    join_all(services.into_iter().map(|one| supervisor.keep_up(one))).await;
+    join_all(
+        services
+            .into_iter()
+            .map(|service| supervisor.keep_running(service)),
+    )
+    .await;
     Ok(())
 }
 
@@ -72,23 +82,27 @@ struct Supervisor<'a> {
     home: &'a Home,
     http: reqwest::Client,
     /// Interval and timeout of probes.
-    interval: Duration,
+    probe_interval: Duration,
 }
 
 impl Supervisor<'_> {
-    async fn keep_up(&self, mut service: Member) {
-        let (role, launch) = (service.role, service.launch.clone());
+    /// Restarts a service whenever it exits or hangs, until it must not be restarted.
+    async fn keep_running(&self, mut service: Member) {
+        let role = service.role;
+        let launch = service.launch.clone();
         let mut liveness = Liveness::default();
+
         loop {
             tracing::info!(pid = service.pid, "supervising the {role}");
             tokio::select! {
-                () = exit_of(&service) => {}
-                () = self.hang_of(&service, &mut liveness) => {
+                () = wait_for_exit(&service) => {}
+                () = self.wait_for_hang(&service, &mut liveness) => {
                     tracing::warn!(pid = service.pid, "the {role} does not respond; killing it");
                     service.signal(Signal::KILL);
-                    exit_of(&service).await;
+                    wait_for_exit(&service).await;
                 }
             }
+
             service = loop {
                 let delay = liveness.exited();
                 let shown = format_duration(delay);
@@ -97,10 +111,15 @@ impl Supervisor<'_> {
                 if !self.may_restart(&service) {
                     return;
                 }
-                let mut running = members::of(self.home).into_iter();
-                if let Some(by_hand) = running.find(|other| other.address == service.address) {
-                    break by_hand;
+
+                // Somebody may have started the service by hand in the meantime.
+                let replacement = members::of(self.home)
+                    .into_iter()
+                    .find(|other| other.address == service.address);
+                if let Some(replacement) = replacement {
+                    break replacement;
                 }
+
                 match members::spawn(self.home, role, &launch).await {
                     Ok(Some(restarted)) => break restarted,
                     Ok(None) => {}
@@ -111,12 +130,14 @@ impl Supervisor<'_> {
     }
 
     fn may_restart(&self, service: &Member) -> bool {
-        // The `down` of an earlier release does not know this process.
+        // The `down` of an earlier release stops the chain without stopping the supervisor.
         if !self.home.path().exists() || self.home.is_stopped() {
             tracing::info!("not restarting the {}: the chain was stopped", service.role);
             return false;
         }
-        // It would create a new authority key, which a restore then refuses to overwrite.
+
+        // A registry without a store would create a new authority key, which a restore then refuses
+        // to overwrite.
         if service.role == Role::Registry && !self.home.has_store() {
             tracing::error!(
                 "not restarting the registry: its store is gone; `axolotl up` explains how to restore it"
@@ -126,26 +147,29 @@ impl Supervisor<'_> {
         true
     }
 
-    async fn hang_of(&self, service: &Member, liveness: &mut Liveness) {
+    /// Probes a service, and returns once it counts as hung.
+    async fn wait_for_hang(&self, service: &Member, liveness: &mut Liveness) {
         while !liveness.is_hung() {
-            let next = Instant::now() + self.interval;
-            // Unlike /livez, this takes the lock on the service's state. Its status code does not matter.
+            let next_probe_at = Instant::now() + self.probe_interval;
+
+            // Probe /readyz because, unlike /livez, it takes the lock on the service's state. The
+            // status code of the response does not matter.
             let (_, response) = ask_here(&self.http, service.address, "/readyz").await;
             liveness.record(match response {
                 Err(error) if error.is_timeout() => Probe::TimedOut,
                 Err(error) if error.is_connect() => Probe::NotListening,
                 _ => Probe::Responded,
             });
-            sleep_until(next).await;
+            sleep_until(next_probe_at).await;
         }
     }
 }
 
-async fn exit_of(service: &Member) {
+async fn wait_for_exit(service: &Member) {
     if let Ok(Some(process)) = ProcessHandle::open(service.pid, service.started) {
         process.exited().await;
     }
     while service.is_alive() {
-        sleep(EXIT_INTERVAL).await;
+        sleep(EXIT_POLL_INTERVAL).await;
     }
 }

@@ -19,42 +19,46 @@ use crate::{
 
 /// Interval at which the table is drawn.
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
-/// Timeout of one question.
+/// Timeout of one request.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
-/// Most blocks whose transactions are counted for one line: 100 blocks a second are more than a chain makes.
+/// The most blocks whose transactions are counted for one redraw. No chain makes 100 blocks a
+/// second.
 const MAX_BLOCKS: u64 = 100;
-/// Decisions of the registry below the table.
-const DECISIONS: usize = 5;
+/// The number of the registry's recent decisions that are shown below the table.
+const SHOWN_DECISIONS: usize = 5;
 
-/// What was drawn last.
+/// The live table's clients, and what it needs to remember between redraws.
 pub(super) struct Table {
     registry: RegistryClient,
     gateway: SocketAddr,
     rpc: Option<JsonRpc>,
     colours: bool,
-    /// Whether the terminal can draw over what is there; else only news are printed.
-    is_live: bool,
-    lines: usize,
-    height: Option<(Instant, u64)>,
-    newest: u64,
+    /// Whether the output is a terminal, which can be redrawn. Otherwise only new decisions are
+    /// printed.
+    is_terminal: bool,
+    lines_drawn: usize,
+    /// When the chain's height was last read, and its value.
+    last_height_sample: Option<(Instant, u64)>,
+    newest_decision_id: u64,
 }
 
 impl Table {
     pub(super) fn new(started: &Started, colours: bool) -> anyhow::Result<Self> {
         let gateway = &started.services.gateway;
-        let file = gateway.launch.option("--token-file", "GATEWAY_TOKEN_FILE");
-        let token =
-            file.and_then(|file| read_client_token(&gateway.launch.directory.join(file)).ok());
+        let token_file = gateway.launch.option("--token-file", "GATEWAY_TOKEN_FILE");
+        let token = token_file
+            .and_then(|file| read_client_token(&gateway.launch.directory.join(file)).ok());
         let http = client_of(Trust::Everybody, token.as_ref(), CALL_TIMEOUT).ok();
+
         Ok(Self {
             registry: local::client(&started.services.registry)?.with_timeout(CALL_TIMEOUT),
             gateway: gateway.address,
-            rpc: http.and_then(|http| JsonRpc::over(http, &started.chain.url).ok()),
+            rpc: http.and_then(|http| JsonRpc::over(http, &started.chain.gateway_url).ok()),
             colours,
-            is_live: std::io::stdout().is_terminal(),
-            lines: 0,
-            height: None,
-            newest: 0,
+            is_terminal: std::io::stdout().is_terminal(),
+            lines_drawn: 0,
+            last_height_sample: None,
+            newest_decision_id: 0,
         })
     }
 
@@ -63,60 +67,73 @@ impl Table {
     /// # Errors
     /// When standard output cannot be written to.
     pub(super) async fn show(&mut self) -> anyhow::Result<()> {
-        let status = match self.registry.status().await {
-            Ok(status) => status,
-            // It is started again.
-            Err(_) => return Ok(()),
+        let Ok(status) = self.registry.status().await else {
+            // Skip this redraw. The supervisor restarts a registry that does not answer.
+            return Ok(());
         };
-        let rate = self.rate().await;
-        let newest = self.newest;
-        self.newest = status
+        let rate = self.transaction_rate().await;
+
+        let last_shown_id = self.newest_decision_id;
+        self.newest_decision_id = status
             .recent_decisions
             .first()
-            .map_or(newest, |event| event.id);
-        if !self.is_live {
-            let news = status
+            .map_or(last_shown_id, |event| event.id);
+        if !self.is_terminal {
+            let new_decisions: String = status
                 .recent_decisions
                 .iter()
                 .rev()
-                .filter(|event| event.id > newest);
-            let news: String = news.map(line).collect();
-            return match news.is_empty() {
-                true => Ok(()),
-                false => output::print(&news),
-            };
+                .filter(|event| event.id > last_shown_id)
+                .map(decision_line)
+                .collect();
+            if new_decisions.is_empty() {
+                return Ok(());
+            }
+            return output::print(&new_decisions);
         }
+
         let gateway = GatewayStatus::local(self.gateway, CALL_TIMEOUT).await?;
         let mut text = status::render(&status, Some(&gateway), SystemTime::now(), self.colours);
         text.push_str(&format!(
             "\n{rate:.0} transactions/s; Ctrl-C stops the chain\n"
         ));
-        text.extend(status.recent_decisions.iter().take(DECISIONS).map(line));
-        let up = match self.lines {
+        text.extend(
+            status
+                .recent_decisions
+                .iter()
+                .take(SHOWN_DECISIONS)
+                .map(decision_line),
+        );
+
+        // Move the cursor up to the start of the previous table, and erase from there.
+        let erase_previous = match self.lines_drawn {
             0 => "\n".to_owned(),
             lines => format!("\x1b[{lines}A\x1b[J"),
         };
-        self.lines = text.lines().count();
-        output::print(&format!("{up}{text}"))
+        self.lines_drawn = text.lines().count();
+        output::print(&format!("{erase_previous}{text}"))
     }
 
     /// Returns the transactions per second since the last call.
-    async fn rate(&mut self) -> f64 {
+    async fn transaction_rate(&mut self) -> f64 {
         let Some(rpc) = &self.rpc else { return 0.0 };
         let Ok(height) = rpc.block_number().await else {
             return 0.0;
         };
         let now = Instant::now();
-        let Some((then, last)) = self.height.replace((now, height)) else {
+        let Some((last_sampled_at, last_height)) = self.last_height_sample.replace((now, height))
+        else {
             return 0.0;
         };
-        let new = last.max(height.saturating_sub(MAX_BLOCKS))..height;
-        let params: Vec<_> = new
-            .map(|block| json!([format!("{:#x}", block + 1)]))
+
+        let parent_heights = last_height.max(height.saturating_sub(MAX_BLOCKS))..height;
+        let params: Vec<_> = parent_heights
+            .map(|parent| json!([format!("{:#x}", parent + 1)]))
             .collect();
         if params.is_empty() {
             return 0.0;
         }
+
         let counts = rpc
             .batch("eth_getBlockTransactionCountByNumber", &params)
             .await;
@@ -124,11 +141,12 @@ impl Table {
         let count: u64 = counts
             .filter_map(|count| axolotl_client::json_rpc::quantity(&count))
             .sum();
-        count as f64 / now.duration_since(then).as_secs_f64().max(0.001)
+        count as f64 / now.duration_since(last_sampled_at).as_secs_f64().max(0.001)
     }
 }
 
-fn line(event: &Event) -> String {
+fn decision_line(event: &Event) -> String {
+    // Take `HH:MM:SS` from the RFC 3339 timestamp.
     let time = event.time.get(11..19).unwrap_or_default();
     format!("{time} {}\n", event.message)
 }

@@ -1,5 +1,6 @@
-//! Checks the template that `up` was given before anything starts, so that its faults and warnings reach the terminal. Services get a
-//! copy: a pipe cannot be read twice, and a file may be moved or edited.
+//! Checks the genesis template of `up` before anything starts, so that its faults and warnings
+//! reach the terminal. Services get a copy of the template, because a pipe cannot be read twice,
+//! and a file may be moved or edited.
 
 use std::{fs, io::ErrorKind, os::unix::fs::FileTypeExt, path::Path, time::Duration};
 
@@ -18,10 +19,12 @@ use axolotl_storage::genesis_file::is_large;
 use super::{Startup, docker};
 use crate::local::home::PIPED_TEMPLATE;
 
-/// Bytes of a large template that registry and validators read and store in a second, on two shared cores and with a margin.
+/// The rate at which the registry and the validators read and store a large template, on two shared
+/// cores and with a margin.
 const BYTES_PER_SECOND: u64 = 256 << 10;
 
-/// Replaces a pipe by a file with its content, and drops a file that is gone if its chain exists.
+/// Makes `args.genesis` usable: copies a piped template to a file, and forgets a template file that
+/// is gone if the chain already exists.
 ///
 /// # Errors
 /// When the pipe is empty, or cannot be copied.
@@ -33,8 +36,9 @@ pub(super) fn locate(args: &mut Startup, sources: &mut Sources) -> anyhow::Resul
     else {
         return Ok(());
     };
+
     match fs::metadata(file) {
-        // `/dev/stdin` may be a redirected file, but names another one in each process.
+        // Copy `/dev/stdin` even if it is a redirected file: it names another file in each process.
         Ok(found)
             if found.file_type().is_fifo() || (found.is_file() && file.starts_with("/dev")) =>
         {
@@ -57,7 +61,7 @@ pub(super) fn locate(args: &mut Startup, sources: &mut Sources) -> anyhow::Resul
                 file.display()
             ));
             args.genesis = None;
-            args.lost_template = true;
+            args.is_template_lost = true;
             sources.set("GENESIS_TEMPLATE_FILE", String::new());
         }
         _ => {}
@@ -72,12 +76,12 @@ fn has_chain(args: &Startup, sources: &Sources) -> anyhow::Result<bool> {
     Ok(args.site.home()?.genesis().is_some())
 }
 
-/// Returns the time that a start may take longer because of the template's size.
+/// Returns the extra time that a start is allowed because of the template's size.
 pub(super) fn loading_time(file: Option<&Path>) -> Duration {
-    let found = file
+    let metadata = file
         .filter(|file| is_large(file))
         .and_then(|file| fs::metadata(file).ok());
-    Duration::from_secs(found.map_or(0, |found| found.len() / BYTES_PER_SECOND))
+    Duration::from_secs(metadata.map_or(0, |metadata| metadata.len() / BYTES_PER_SECOND))
 }
 
 /// Checks the template, if there is one, against the existing chain or for a new one.
@@ -90,14 +94,16 @@ pub(super) fn check(
     chain: Option<&GenesisDocument>,
 ) -> anyhow::Result<()> {
     ensure!(
-        !args.lost_template || chain.is_none_or(|chain| chain.chain().id.0 != DEV_CHAIN_ID),
+        !args.is_template_lost || chain.is_none_or(|chain| chain.chain().id.0 != DEV_CHAIN_ID),
         "the genesis file does not exist, and the chain here is a development chain; correct --genesis, or omit it"
     );
     check_chain_id(args, file, chain)?;
 
-    let contracts = args.plan.text(Role::Registry, "STANDARD_CONTRACTS");
-    let contracts = contracts.map(|text| text.parse::<Selection>()).transpose();
-    let contracts = contracts
+    let contracts = args
+        .plan
+        .text(Role::Registry, "STANDARD_CONTRACTS")
+        .map(|text| text.parse::<Selection>())
+        .transpose()
         .map_err(|why| anyhow::anyhow!("--standard-contracts: {why}"))?
         .unwrap_or_default();
     if contracts == Selection::All && chain.is_none() {
@@ -108,12 +114,14 @@ pub(super) fn check(
         "the chain here was created without the standard contracts; omit --standard-contracts, or delete the chain with \
          `axolotl down --wipe`"
     );
+
     if let Some(file) = file {
         if is_large(file) {
             args.note(&format!("Checking the accounts of {} …", file.display()));
         }
         let template = read_template(file)?;
         compare(file, &template, chain)?;
+
         if chain.is_some_and(|chain| template.template.has_fixed_fee_that_chain_lacks(chain)) {
             args.note(
                 "warning: the template's fixed fee has no effect on this chain, which was created without it; \
@@ -128,6 +136,7 @@ pub(super) fn check(
             );
         }
     }
+
     if let Some(chain) = chain {
         warn_of(&findings_in(chain.value()));
     }
@@ -175,6 +184,7 @@ pub(super) fn compare(
         }
         return Ok(());
     };
+
     let differences = template.differences(chain);
     ensure!(
         differences.is_empty(),

@@ -40,7 +40,7 @@ async fn fill(rpc: &JsonRpc, first: u64) -> anyhow::Result<u64> {
 }
 
 #[tokio::test]
-async fn a_full_disk_ends_the_process_and_room_brings_it_back() -> anyhow::Result<()> {
+async fn a_full_disk_stops_the_node_and_it_restarts_once_space_is_freed() -> anyhow::Result<()> {
     let home = tempfile::tempdir()?;
     let disk = Tmpfs::mount(home.path().join("disk"), "12m")?;
     let solo = Solo::with_data(home.path(), &disk.0.join("data"))?;

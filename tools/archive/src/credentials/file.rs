@@ -6,7 +6,8 @@ use serde_json::Value;
 
 use super::{CredentialsError, KEY_ID, SECRET, TOKEN, Values};
 
-/// Settings with which other tools get their key, and what a file with one is called in an error.
+/// Settings that identify a kind of file that has no usable access key, each with the description
+/// of that kind for error messages.
 const OTHER_FORMS: [(&str, &str); 8] = [
     ("AWS_SSO_SESSION", "an SSO profile"),
     ("AWS_SSO_START_URL", "an SSO profile"),
@@ -21,33 +22,37 @@ const OTHER_FORMS: [(&str, &str); 8] = [
     ("AWS_PASSWORD", "a sign-in password"),
 ];
 
-/// Returns the values in a file, and a description of its form for the case that they include no key.
+/// Returns the values in a file, and a description of the file's form. An error message uses the
+/// description if the values include no access key.
 pub(super) fn parse(
     content: &str,
     profile: Option<&str>,
 ) -> Result<(Values, &'static str), CredentialsError> {
-    let lines = content.lines().map(str::trim);
-    let lines: Vec<&str> = lines
+    let lines: Vec<&str> = content
+        .lines()
+        .map(str::trim)
         .filter(|line| !line.is_empty() && !line.starts_with(['#', ';']))
         .collect();
+
     let (values, form) = match lines.first() {
         None => (Values::new(), "empty"),
         Some(line) if line.starts_with("-----BEGIN") => (Values::new(), "a PEM file"),
         Some(line) if line.starts_with("PK\u{3}") => (Values::new(), "a spreadsheet or ZIP file"),
         Some(line) if line.starts_with("{\\rtf") => (Values::new(), "an RTF document"),
         Some(line) if line.starts_with('{') => match serde_json::from_str(content) {
-            Ok(document) => (of_json(&document), "JSON without AccessKeyId"),
+            Ok(document) => (parse_json(&document), "JSON without AccessKeyId"),
             Err(_) => (Values::new(), "invalid JSON"),
         },
         // Read line by line, JSON would lose its escapes and nesting.
         Some(_) if content.contains('{') && lines.iter().any(|line| has_json_key(line)) => {
             (Values::new(), "JSON with other text before it")
         }
-        Some(_) => match of_csv(&lines)? {
+        Some(_) => match parse_csv(&lines)? {
             Some(values) => (values, "CSV without an access key"),
-            None => (of_profile(&lines, profile)?, "text that does not set it"),
+            None => (parse_profile(&lines, profile)?, "text that does not set it"),
         },
     };
+
     let other = OTHER_FORMS
         .iter()
         .find(|(name, _)| values.contains_key(*name));
@@ -58,11 +63,11 @@ pub(super) fn parse(
 fn has_json_key(line: &str) -> bool {
     line.split(['{', ','])
         .filter_map(|member| member.trim_start().split_once(':'))
-        .any(|(name, _)| name.starts_with('"') && variable(name) == KEY_ID)
+        .any(|(name, _)| name.starts_with('"') && variable_name(name) == KEY_ID)
 }
 
 /// Returns the variable that a setting, field or column stands for.
-fn variable(name: &str) -> String {
+fn variable_name(name: &str) -> String {
     let name = unquoted(name).to_uppercase();
     let name = name.trim_start_matches("AWS_");
     match name.replace([' ', '_'], "").as_str() {
@@ -77,76 +82,84 @@ fn unquoted(value: &str) -> &str {
     value.trim().trim_matches(['"', '\''])
 }
 
-/// Reads the output of `aws configure export-credentials`, `aws sts` or `aws iam create-access-key`.
-fn of_json(document: &Value) -> Values {
+/// Reads the output of `aws configure export-credentials`, `aws sts` or `aws iam
+/// create-access-key`.
+fn parse_json(document: &Value) -> Values {
     let inner = document.get("Credentials").or(document.get("AccessKey"));
     let fields = inner.unwrap_or(document).as_object().into_iter().flatten();
     fields
-        .filter_map(|(name, value)| Some((variable(name), value.as_str()?.to_owned().into())))
+        .filter_map(|(name, value)| Some((variable_name(name), value.as_str()?.to_owned().into())))
         .collect()
 }
 
-/// Reads the console's download, which a spreadsheet may have saved with another separator. `None` if it is no such table.
-fn of_csv(lines: &[&str]) -> Result<Option<Values>, CredentialsError> {
+/// Reads the CSV file from the AWS console, which a spreadsheet may have saved with another
+/// separator. Returns `None` if the lines are not such a table.
+fn parse_csv(lines: &[&str]) -> Result<Option<Values>, CredentialsError> {
     for separator in [',', ';', '\t'] {
         let is_header = |line: &str| {
             line.contains(separator)
                 && !line.contains(['=', ':'])
                 && line
                     .split(separator)
-                    .map(variable)
+                    .map(variable_name)
                     .any(|name| name == KEY_ID || name == "AWS_PASSWORD")
         };
-        let rows = lines.iter().skip_while(|line| !is_header(line));
-        let mut rows =
-            rows.filter(|line| line.split(separator).any(|cell| !unquoted(cell).is_empty()));
+        let mut rows = lines
+            .iter()
+            .skip_while(|line| !is_header(line))
+            .filter(|line| line.split(separator).any(|cell| !unquoted(cell).is_empty()));
         let Some(header) = rows.next() else { continue };
-        let (names, cells) = (
-            header.split(separator),
-            rows.next().unwrap_or(header).split(separator),
-        );
-        if rows.next().is_some()
-            || cells.clone().eq(names.clone())
-            || cells.clone().count() != names.clone().count()
-        {
+
+        let names = header.split(separator);
+        let cells = rows.next().unwrap_or(header).split(separator);
+        let has_extra_row = rows.next().is_some();
+        let has_only_header = cells.clone().eq(names.clone());
+        let has_wrong_width = cells.clone().count() != names.clone().count();
+        if has_extra_row || has_only_header || has_wrong_width {
             return Err(CredentialsError::Rows);
         }
+
         let pairs = names
             .zip(cells)
-            .map(|(name, cell)| (variable(name), unquoted(cell).to_owned().into()));
+            .map(|(name, cell)| (variable_name(name), unquoted(cell).to_owned().into()));
         return Ok(Some(pairs.collect()));
     }
     Ok(None)
 }
 
-/// Reads the assignments before any section, and those of the wanted profile: by default `default`, or else the only one.
-fn of_profile(lines: &[&str], wanted: Option<&str>) -> Result<Values, CredentialsError> {
-    let (mut values, mut profiles) = (Values::new(), BTreeMap::<&str, Values>::new());
+/// Reads the assignments before the first section, and those of the `wanted` profile. Without
+/// `wanted`, uses the only profile, or `default` if there are several.
+fn parse_profile(lines: &[&str], wanted: Option<&str>) -> Result<Values, CredentialsError> {
+    let mut values = Values::new();
+    let mut profiles = BTreeMap::<&str, Values>::new();
     let mut section = &mut values;
     for line in lines {
-        match line
+        let section_name = line
             .strip_prefix('[')
-            .and_then(|rest| rest.split(']').next())
-        {
+            .and_then(|rest| rest.split(']').next());
+        match section_name {
             Some(name) => {
                 section = profiles
                     .entry(unquoted(name.trim().trim_start_matches("profile ")))
                     .or_default();
             }
             None => section.extend(
-                assignment(line).map(|(name, value)| (variable(name), value.to_owned().into())),
+                assignment(line)
+                    .map(|(name, value)| (variable_name(name), value.to_owned().into())),
             ),
         }
     }
-    let only = profiles
+
+    let only_profile = profiles
         .keys()
         .next()
         .copied()
         .filter(|_| profiles.len() == 1);
-    let name = wanted.or(only).unwrap_or("default");
+    let name = wanted.or(only_profile).unwrap_or("default");
     match profiles.remove(name) {
         Some(profile) => values.extend(profile),
-        None if profiles.is_empty() || wanted.is_none() && !values.is_empty() => {}
+        // Use the assignments outside of any section alone.
+        None if profiles.is_empty() || (wanted.is_none() && !values.is_empty()) => {}
         None => {
             return Err(CredentialsError::Profile {
                 wanted: name.to_owned(),
@@ -171,7 +184,8 @@ fn assignment(line: &str) -> Option<(&str, &str)> {
             .unwrap_or(line)
             .split_once(['=', ':'])?,
     };
-    // No value has a space, so a comment may follow.
+
+    // No value contains a space, so keep only the first word. This drops a trailing comment.
     let value = value.split_whitespace().next().unwrap_or_default();
     // A separator after the closing quote is no part of the value.
     let quoted = value

@@ -29,24 +29,26 @@ use crate::{ArchiveError, Base, Credentials, Pack, catalog::BASES};
 
 /// Most parts that S3 takes for one object.
 const MAX_PARTS: usize = 10_000;
-/// Parts are as small as they can be: each is held in memory, and the node's stream waits while it is sent.
+/// Parts are as small as they can be: each is held in memory, and the node's stream waits while it
+/// is sent.
 pub(super) const MIN_PART_BYTES: usize = 8 << 20;
 const MAX_PART_BYTES: usize = 48 << 20;
-/// Time for a request besides its upload, and the longest silence within a download.
+/// The time limit of a request, excluding the time to upload its body. It is also the longest
+/// silence within a download.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// Lowest rate of an upload, in bytes a second.
-const MIN_RATE: usize = 64 << 10;
-/// Time for a page of a listing, or for a batch of deletions.
+/// The slowest upload that does not time out.
+const MIN_UPLOAD_BYTES_PER_SECOND: usize = 64 << 10;
+/// The time limit for a page of a listing, or for a batch of deletions.
 const BATCH_TIMEOUT: Duration = Duration::from_secs(30);
-const DELETED_AT_ONCE: usize = 200;
-/// Time for joining the parts of an object, for each of them.
-const JOIN_TIMEOUT: Duration = Duration::from_secs(1);
+const MAX_DELETIONS_PER_BATCH: usize = 200;
+/// The extra time, for each part, that the server gets to complete a multipart upload.
+const PER_PART_COMPLETION_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) struct S3 {
     pub(super) connection: Connection,
     prefix: Path,
-    /// For all but the transfers of bases.
-    retry: Retry,
+    /// Applies to every request except the transfers of bases and packs.
+    default_retry: Retry,
     /// Whether an upload has run out of parts.
     needs_largest_parts: AtomicBool,
 }
@@ -60,7 +62,7 @@ impl S3 {
         Ok(Self {
             prefix: Path::parse(&bucket.prefix).map_err(ArchiveError::storage)?,
             connection: Connection::new(bucket, credentials)?,
-            retry,
+            default_retry: retry,
             needs_largest_parts: false.into(),
         })
     }
@@ -73,17 +75,18 @@ impl S3 {
     fn request<'a>(&self, name: &'a str) -> Request<'a> {
         Request {
             name,
-            limit: REQUEST_TIMEOUT,
-            retry: self.retry,
+            attempt_timeout: REQUEST_TIMEOUT,
+            retry: self.default_retry,
         }
     }
 
     pub(super) fn has(&self, name: &str) -> Result<bool, ArchiveError> {
         let path = self.path(name);
-        match wait(
+        let head = wait(
             self.connection
                 .send(self.request(name), async |s3| s3.head(&path).await),
-        ) {
+        );
+        match head {
             Ok(_) => Ok(true),
             Err(failure) if failure.status() == Some(404) => Ok(false),
             Err(failure) => Err(failure.about(name)),
@@ -96,10 +99,9 @@ impl S3 {
         directory: &str,
         after: Option<&str>,
     ) -> impl Iterator<Item = Result<(String, u64), ArchiveError>> + use<'a> {
-        let (prefix, directory) = (
-            format!("{}/", self.path(directory)),
-            format!("{directory}/"),
-        );
+        let prefix = format!("{}/", self.path(directory));
+        let directory = format!("{directory}/");
+
         let mut next = Some(PaginatedListOptions {
             offset: after.map(|name| self.path(name).to_string()),
             ..Default::default()
@@ -107,7 +109,7 @@ impl S3 {
         let pages = iter::from_fn(move || {
             let options = next.take()?;
             let request = Request {
-                limit: BATCH_TIMEOUT,
+                attempt_timeout: BATCH_TIMEOUT,
                 ..self.request(&directory)
             };
             let page = wait(self.connection.send(request, async |s3| {
@@ -117,11 +119,13 @@ impl S3 {
                 Ok(page) => page,
                 Err(failure) => return Some(vec![Err(failure.about(&directory))]),
             };
+
             let token = page.page_token.filter(|token| !token.is_empty());
             next = token.map(|token| PaginatedListOptions {
                 page_token: Some(token),
                 ..options
             });
+
             let objects = page.result.objects.iter().filter_map(|object| {
                 let rest = object.location.as_ref().strip_prefix(&prefix)?;
                 Some(Ok((format!("{directory}{rest}"), object.size)))
@@ -135,24 +139,29 @@ impl S3 {
         self.get_from(name, 0, None).await
     }
 
-    /// Requests the rest of an object. An attempt includes the first bytes, so only progress extends the time for retries.
+    /// Requests the rest of an object. An attempt succeeds only once the first bytes arrive, so a
+    /// download gets a fresh retry period only if it makes progress.
     async fn get_from(
         &self,
         name: &str,
         offset: u64,
         e_tag: Option<String>,
     ) -> Result<Body<'_>, ArchiveError> {
-        let (path, mut request) = (self.path(name), self.request(name));
+        let path = self.path(name);
+        let mut request = self.request(name);
         if name.ends_with(Base::SNAPSHOT) || Pack::parse(name).is_some() {
             request.retry = Retry::Long;
         }
-        // A second writer may replace a segment, with other ciphertext.
+
+        // Resume only the same version of the object: a second writer may replace a segment, and
+        // its ciphertext would differ.
         let options = GetOptions::default()
             .with_if_match(e_tag)
             .with_range((offset > 0).then_some(GetRange::Offset(offset)));
         let body = self.connection.send(request, async |s3| {
             let object = s3.get_opts(&path, options.clone()).await?;
-            let (size, e_tag) = (object.meta.size, object.meta.e_tag.clone());
+            let size = object.meta.size;
+            let e_tag = object.meta.e_tag.clone();
             let mut chunks = object.into_stream().fuse().boxed();
             let chunk = chunks.try_next().await?.unwrap_or_default();
             Ok(Body {
@@ -167,13 +176,16 @@ impl S3 {
         body.await.map_err(|failure| failure.about(name))
     }
 
-    /// Returns the size of all parts of a new object but its last. R2 refuses parts of different sizes.
+    /// Returns the size of all parts of a new object but its last. Cloudflare R2 refuses parts of
+    /// different sizes.
     pub(super) fn part_bytes(&self, name: &str) -> Result<usize, ArchiveError> {
         if !name.ends_with(Base::SNAPSHOT) {
             return Ok(MIN_PART_BYTES);
-        } else if self.needs_largest_parts.load(Relaxed) {
+        }
+        if self.needs_largest_parts.load(Relaxed) {
             return Ok(MAX_PART_BYTES);
         }
+
         self.list(BASES, None)
             .try_fold(MIN_PART_BYTES, |bytes, base| {
                 Ok(bytes.max(part_bytes_after(base?.1)))
@@ -191,11 +203,14 @@ impl S3 {
     }
 
     pub(super) fn put_new(&self, name: &str, bytes: Vec<u8>) -> Result<(), ArchiveError> {
-        let (path, payload) = (self.path(name), PutPayload::from(bytes));
+        let path = self.path(name);
+        let payload = PutPayload::from(bytes);
         let sent = self.connection.upload(self.request(name), async |s3| {
             s3.put_opts(&path, payload.clone(), PutMode::Create.into())
                 .await
         });
+
+        // Servers report an object that already exists with one of these three statuses.
         match wait(sent) {
             Err(failure) if !matches!(failure.status(), Some(304 | 409 | 412)) => {
                 Err(failure.about(name))
@@ -205,9 +220,9 @@ impl S3 {
     }
 
     pub(super) fn delete(&self, names: &[String]) -> Result<(), ArchiveError> {
-        for batch in names.chunks(DELETED_AT_ONCE) {
+        for batch in names.chunks(MAX_DELETIONS_PER_BATCH) {
             let request = Request {
-                limit: BATCH_TIMEOUT,
+                attempt_timeout: BATCH_TIMEOUT,
                 ..self.request(&batch[0])
             };
             let deleted = self.connection.send(request, async |s3| {
@@ -226,7 +241,8 @@ impl S3 {
     }
 }
 
-/// Returns a part size with room for twice an earlier base. The size of a new one is unknown until its stream ends.
+/// Returns a part size that allows a base twice as large as an earlier base. The size of the new
+/// base is unknown until its stream ends.
 fn part_bytes_after(base_bytes: u64) -> usize {
     let bytes = base_bytes.div_ceil(MAX_PARTS as u64 / 2);
     bytes.clamp(MIN_PART_BYTES as u64, MAX_PART_BYTES as u64) as usize
@@ -237,7 +253,7 @@ pub(super) struct Body<'a> {
     bucket: &'a S3,
     chunks: BoxStream<'static, object_store::Result<Bytes>>,
     chunk: Bytes,
-    /// Bytes that the reader has got.
+    /// The number of bytes that were returned to the reader.
     offset: u64,
     size: u64,
     e_tag: Option<String>,
@@ -253,9 +269,11 @@ impl Body<'_> {
                         "{name}: the server sent only a part of it"
                     )));
                 }
+                // The connection broke or stalled, so request the rest.
                 _ => *self = wait(self.bucket.get_from(name, self.offset, self.e_tag.clone()))?,
             }
         }
+
         let length = buffer.len().min(self.chunk.len());
         self.chunk.copy_to_slice(&mut buffer[..length]);
         self.offset += length as u64;
@@ -275,8 +293,10 @@ pub(super) struct Multipart<'a> {
 impl<'a> Multipart<'a> {
     fn request(&self, bytes: usize) -> Request<'a> {
         let mut request = self.bucket.request(self.name);
-        request.limit += Duration::from_secs((bytes / MIN_RATE) as u64);
-        // That includes the manifest, without which the snapshot is lost.
+        request.attempt_timeout +=
+            Duration::from_secs((bytes / MIN_UPLOAD_BYTES_PER_SECOND) as u64);
+
+        // A base's manifest gets long retries too, because the snapshot is lost without it.
         if self.name.starts_with(BASES) || Pack::parse(self.name).is_some() {
             request.retry = Retry::Long;
         }
@@ -284,24 +304,27 @@ impl<'a> Multipart<'a> {
     }
 
     pub(super) fn append(&mut self, part: Vec<u8>) -> Result<(), ArchiveError> {
-        // The last number is for the part that `finish` sends.
+        // Reserve the last part number for the part that `finish` sends.
         if self.parts.len() + 1 == MAX_PARTS {
             self.bucket.needs_largest_parts.store(true, Relaxed);
-            return Err(match part.len() < MAX_PART_BYTES {
-                true => ArchiveError::PartsTooSmall,
-                false => ArchiveError::storage(format!(
-                    "{}: it exceeds 500 GB; back up to a directory",
-                    self.name
-                )),
-            });
+            if part.len() < MAX_PART_BYTES {
+                return Err(ArchiveError::PartsTooSmall);
+            }
+            return Err(ArchiveError::storage(format!(
+                "{}: it exceeds 500 GB; back up to a directory",
+                self.name
+            )));
         }
+
         wait(self.put_part(part))
             .map(drop)
             .map_err(|failure| failure.about(self.name))
     }
 
     async fn put_part(&mut self, part: Vec<u8>) -> Result<MultipartId, Failure> {
-        let (connection, path) = (&self.bucket.connection, &self.path);
+        let connection = &self.bucket.connection;
+        let path = &self.path;
+
         let id = match self.id.clone() {
             Some(id) => id,
             None => {
@@ -311,11 +334,10 @@ impl<'a> Multipart<'a> {
             }
         };
         self.id = Some(id.clone());
-        let (request, index, payload) = (
-            self.request(part.len()),
-            self.parts.len(),
-            PutPayload::from(part),
-        );
+
+        let request = self.request(part.len());
+        let index = self.parts.len();
+        let payload = PutPayload::from(part);
         let sent = connection.upload(request, async |s3| {
             s3.put_part(path, &id, index, payload.clone()).await
         });
@@ -324,17 +346,22 @@ impl<'a> Multipart<'a> {
     }
 
     pub(super) fn finish(mut self, last: Vec<u8>) -> Result<(), ArchiveError> {
-        let (connection, name) = (&self.bucket.connection, self.name);
+        let connection = &self.bucket.connection;
+        let name = self.name;
+
+        // No part was sent yet, so the whole object fits into one request.
         if self.id.is_none() {
-            let (request, payload) = (self.request(last.len()), PutPayload::from(last));
+            let request = self.request(last.len());
+            let payload = PutPayload::from(last);
             let sent = wait(connection.upload(request, async |s3| {
                 s3.put(&self.path, payload.clone()).await
             }));
             return sent.map(drop).map_err(|failure| failure.about(name));
         }
+
         let id = wait(self.put_part(last)).map_err(|failure| failure.about(name))?;
         let mut request = self.request(0);
-        request.limit += JOIN_TIMEOUT * self.parts.len() as u32;
+        request.attempt_timeout += PER_PART_COMPLETION_TIMEOUT * self.parts.len() as u32;
         let joined = wait(connection.send(request, async |s3| {
             s3.complete_multipart(&self.path, &id, self.parts.clone())
                 .await
@@ -344,13 +371,16 @@ impl<'a> Multipart<'a> {
             // An earlier attempt succeeded, and its response was lost.
             Err(failure) if failure.status() == Some(404) && self.bucket.has(name)? => {}
             Err(failure) => {
-                // A server may refuse the checksums of parts only now. The next upload then goes without.
+                // A server may refuse the checksums of parts only at completion. Send the next
+                // upload without checksums.
                 if failure.may_concern_checksum() {
                     connection.sends_checksums.store(false, Relaxed);
                 }
                 return Err(failure.about(name));
             }
         }
+
+        // Keep `drop` from aborting the completed upload.
         self.id = None;
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! Sends requests to a bucket, with timeouts, retries and renewed credentials.
 //!
-//! The library's own retries are off: they count from the start of a download, and repeat a request with its old signature.
+//! The retries of `object_store` are off: they count from the start of a download, and repeat a
+//! request with its old signature.
 
 use std::{
     pin::pin,
@@ -61,16 +62,17 @@ pub(super) struct Connection {
     /// Until a request has succeeded, a failure is more likely a wrong address than an outage.
     has_answered: AtomicBool,
     pub(super) sends_checksums: AtomicBool,
-    pub(super) notify: fn(&ArchiveError),
+    /// Called once for each request that keeps failing and is still being retried.
+    pub(super) on_retry: fn(&ArchiveError),
 }
 
-/// The terms of a request.
+/// The timeout and retry policy of a request.
 #[derive(Clone, Copy)]
 pub(super) struct Request<'a> {
     /// The object, for messages.
     pub(super) name: &'a str,
     /// Time for the first attempt. It doubles after a timeout, so that a slow server still works.
-    pub(super) limit: Duration,
+    pub(super) attempt_timeout: Duration,
     pub(super) retry: Retry,
 }
 
@@ -81,7 +83,7 @@ impl Connection {
             bucket: bucket.clone(),
             has_answered: false.into(),
             sends_checksums: true.into(),
-            notify: |_| {},
+            on_retry: |_| {},
         })
     }
 
@@ -95,8 +97,8 @@ impl Connection {
             .await
     }
 
-    /// As [`Self::send`], for uploads. Object Lock requires checksums and some servers refuse them, so a refused upload is tried
-    /// the other way, which is kept if it works.
+    /// Sends an idempotent upload. Object Lock requires checksums, but some servers refuse them.
+    /// So a refused upload is tried with the opposite setting, which is kept if it works.
     pub(super) async fn upload<T>(
         &self,
         request: Request<'_>,
@@ -104,18 +106,17 @@ impl Connection {
     ) -> Result<T, Failure> {
         let has_checksum = self.sends_checksums.load(Relaxed);
         match self.repeat(request, has_checksum, &attempt).await {
-            Err(first) if first.may_concern_checksum() => {
-                let other = self.repeat(request, !has_checksum, &attempt).await;
-                other
-                    .inspect(|_| self.sends_checksums.store(!has_checksum, Relaxed))
-                    .map_err(|second| {
-                        if second.may_concern_checksum() {
-                            first
-                        } else {
-                            second
-                        }
-                    })
-            }
+            Err(first) if first.may_concern_checksum() => self
+                .repeat(request, !has_checksum, &attempt)
+                .await
+                .inspect(|_| self.sends_checksums.store(!has_checksum, Relaxed))
+                .map_err(|second| {
+                    if second.may_concern_checksum() {
+                        first
+                    } else {
+                        second
+                    }
+                }),
             outcome => outcome,
         }
     }
@@ -126,11 +127,15 @@ impl Connection {
         has_checksum: bool,
         attempt: &impl AsyncFn(&AmazonS3) -> object_store::Result<T>,
     ) -> Result<T, Failure> {
-        let window = match request.retry == Retry::Long && self.has_answered.load(Relaxed) {
-            true => LONG_RETRY_TIMEOUT,
-            false => BRIEF_RETRY_TIMEOUT,
+        let retry_window = if request.retry == Retry::Long && self.has_answered.load(Relaxed) {
+            LONG_RETRY_TIMEOUT
+        } else {
+            BRIEF_RETRY_TIMEOUT
         };
-        let (mut first_failure, mut backoff, mut notify) = (None, MIN_BACKOFF, Some(self.notify));
+        let mut first_failed_at = None;
+        let mut backoff = MIN_BACKOFF;
+        let mut notify = Some(self.on_retry);
+
         loop {
             let clients = Arc::clone(&self.clients.borrow());
             let client = if has_checksum {
@@ -138,26 +143,33 @@ impl Connection {
             } else {
                 &clients.plain
             };
-            let failure = match within(request.limit, attempt(client)).await {
+            let failure = match timeout_while_polled(request.attempt_timeout, attempt(client)).await
+            {
                 Some(Ok(response)) => {
                     self.has_answered.store(true, Relaxed);
                     return Ok(response);
                 }
                 Some(Err(error)) => error.into(),
                 None => {
-                    request.limit *= 2;
+                    request.attempt_timeout *= 2;
                     Failure::Timeout
                 }
             };
+
+            // With renewed credentials, even a refused request may succeed.
             let is_renewed = self.renew(&clients.credentials);
-            let failing = first_failure.get_or_insert_with(Instant::now).elapsed();
-            if failing >= window || !(is_renewed || failure.is_retryable()) {
+            let may_succeed = is_renewed || failure.is_retryable();
+            let failing_for = first_failed_at.get_or_insert_with(Instant::now).elapsed();
+            if failing_for >= retry_window || !may_succeed {
                 return Err(failure);
             }
-            let is_lasting = failing >= BRIEF_RETRY_TIMEOUT || matches!(failure, Failure::Timeout);
+
+            let is_lasting =
+                failing_for >= BRIEF_RETRY_TIMEOUT || matches!(failure, Failure::Timeout);
             if let Some(notify) = notify.take_if(|_| is_lasting) {
                 notify(&failure.about(request.name));
             }
+
             // Jitter keeps throttled requests from returning together.
             let [jitter]: [u8; 1] = random_bytes();
             sleep(backoff / 2 + backoff * u32::from(jitter) / 512).await;
@@ -165,10 +177,12 @@ impl Connection {
         }
     }
 
-    /// Reads the credentials and the CA again, and drops idle connections. Returns whether the credentials differ from `used`.
+    /// Reads the credentials and the CA again, and drops idle connections. Returns whether the
+    /// credentials differ from `used`.
     fn renew(&self, used: &Credentials) -> bool {
         let read = used.read_again().ok();
-        // The file may be half written. The request's own failure is the one to report.
+        // Ignore errors: the file may be half written, and the caller reports the request's
+        // failure.
         let Some(clients) = read.and_then(|read| Clients::new(&self.bucket, read).ok()) else {
             return false;
         };
@@ -178,8 +192,9 @@ impl Connection {
     }
 }
 
-/// A timeout that counts only the seconds in which it is polled: a request that was started ahead rests while its reader works.
-async fn within<T>(limit: Duration, future: impl Future<Output = T>) -> Option<T> {
+/// Awaits `future` with a timeout that counts only the seconds in which it is polled. A read-ahead
+/// request is not polled while the reader works on an earlier object, and must not time out then.
+async fn timeout_while_polled<T>(limit: Duration, future: impl Future<Output = T>) -> Option<T> {
     let mut future = pin!(future);
     for _ in 0..limit.as_secs() {
         if let Ok(output) = timeout(Duration::from_secs(1), &mut future).await {

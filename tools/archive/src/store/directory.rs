@@ -1,4 +1,5 @@
-//! Objects as files, on a disk or a network share. A share may lack hard links, and both root and the service's user may write to it.
+//! Objects as files, on a disk or a network share. A share may lack hard links, and both root and
+//! the service's user may write to it.
 
 use std::{
     ffi::OsStr,
@@ -21,7 +22,7 @@ use super::Names;
 use crate::{ArchiveError, check_space, key::KEY};
 
 /// Separates an object's name from the number of its unfinished upload.
-const UNFINISHED: char = '#';
+const UNFINISHED_SEPARATOR: char = '#';
 
 pub(super) struct Directory {
     root: PathBuf,
@@ -29,17 +30,17 @@ pub(super) struct Directory {
 
 impl Directory {
     pub(super) fn open(root: &Path) -> Result<Self, ArchiveError> {
-        match !root.is_file() && root.try_exists().at("look at", root)? {
-            true => Ok(Self {
-                root: root.to_owned(),
-            }),
-            false => Err(ArchiveError::NoArchive),
+        if root.is_file() || !root.try_exists().at("look at", root)? {
+            return Err(ArchiveError::NoArchive);
         }
+        Ok(Self {
+            root: root.to_owned(),
+        })
     }
 
     pub(super) fn has(&self, name: &str) -> Result<bool, ArchiveError> {
         let path = self.root.join(name);
-        // Opened, since an unreadable object is of no use.
+        // Open the file instead of only looking it up, because an unreadable object is of no use.
         Ok(if_found(File::open(&path)).at("open", &path)?.is_some())
     }
 
@@ -52,9 +53,10 @@ impl Directory {
             })
     }
 
-    /// Returns the sorted names in a directory. Those of directories end with a slash.
+    /// Returns the sorted names in a directory. The names of subdirectories end with a slash.
     fn entries(&self, directory: &str) -> Result<Vec<String>, FileError> {
-        let (path, mut names) = (self.root.join(directory), Vec::new());
+        let path = self.root.join(directory);
+        let mut names = Vec::new();
         for entry in if_found(fs::read_dir(&path))
             .at("list", &path)?
             .into_iter()
@@ -72,12 +74,14 @@ impl Directory {
                 entry.file_name().display()
             ));
         }
-        names.retain(|name| !name.contains(UNFINISHED));
+
+        names.retain(|name| !name.contains(UNFINISHED_SEPARATOR));
         names.sort_unstable();
         Ok(names)
     }
 
     pub(super) fn list(&self, directory: &str, after: String) -> Names<'_> {
+        // Walk depth first in name order, and skip directories that sort wholly before `after`.
         let mut pending = vec![format!("{directory}/")];
         Box::new(iter::from_fn(move || {
             loop {
@@ -98,26 +102,33 @@ impl Directory {
 
     /// Creates a file that does not exist, and the directories between the root and it.
     fn create(&self, name: &str) -> io::Result<File> {
-        let (mut parent, mut parts) = (File::open(&self.root)?, Path::new(name).iter());
+        let mut parent = File::open(&self.root)?;
+        let mut parts = Path::new(name).iter();
         let last = parts.next_back().unwrap_or_default();
         for part in parts {
             parent = subdirectory(&parent, part)?;
         }
+
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
         let file = openat(&parent, last, flags, Mode::from_raw_mode(0o666))?.into();
-        inherit(&parent, &file, 0o044)?;
+        inherit_permissions(&parent, &file, 0o044)?;
         Ok(file)
     }
 
     pub(super) fn stage(&self, name: &str) -> Result<Staged<'_>, ArchiveError> {
-        // A share that was unmounted leaves a writable directory on the local disk.
+        // Require the archive's key, because an unmounted share leaves a writable directory on the
+        // local disk.
         if name != KEY && !self.has(KEY)? {
             return Err(ArchiveError::Missing {
                 name: KEY.to_owned(),
             });
         }
         check_space(&self.root)?;
-        let unfinished = format!("{name}{UNFINISHED}{}", u64::from_le_bytes(random_bytes()));
+
+        let unfinished = format!(
+            "{name}{UNFINISHED_SEPARATOR}{}",
+            u64::from_le_bytes(random_bytes())
+        );
         let target = self.root.join(name);
         Ok(Staged {
             root: &self.root,
@@ -129,7 +140,9 @@ impl Directory {
 
     pub(super) fn put_new(&self, name: &str, bytes: &[u8]) -> Result<(), ArchiveError> {
         let (unfinished, target) = self.stage(name)?.close(bytes)?;
-        // Without hard links the file is still created only once, though a reader may see it incomplete.
+
+        // A hard link creates the file atomically, and only if it is absent. Without hard links,
+        // the file is still created only once, though a reader may see it incomplete.
         let created = fs::hard_link(&unfinished.0, &target).or_else(|_| {
             let mut file = self.create(name)?;
             let written = file.write_all(bytes).and_then(|()| file.sync_all());
@@ -162,13 +175,12 @@ impl Directory {
         {
             let modified = entry.metadata().and_then(|data| data.modified());
             let age = modified.ok().and_then(|time| time.elapsed().ok());
-            if entry
+            let is_unfinished = entry
                 .file_name()
                 .to_string_lossy()
-                .contains(&format!(".age{UNFINISHED}"))
-                && age > Some(idle)
-            {
-                // The next base tries again.
+                .contains(&format!(".age{UNFINISHED_SEPARATOR}"));
+            if is_unfinished && age > Some(idle) {
+                // Ignore a failure: the upload of the next base tries again.
                 let _ = fs::remove_file(entry.path());
             }
         }
@@ -182,7 +194,8 @@ fn if_found<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
     }
 }
 
-/// Opens a directory, or creates it. Going by descriptors keeps a swapped link from making root give away another directory.
+/// Opens a directory, or creates it. Works on file descriptors, so that swapping in a symbolic link
+/// cannot make root change the owner of some other directory.
 fn subdirectory(parent: &File, name: &OsStr) -> io::Result<File> {
     let open = |flags| {
         openat(
@@ -197,21 +210,28 @@ fn subdirectory(parent: &File, name: &OsStr) -> io::Result<File> {
         Err(Errno::EXIST) => return Ok(open(OFlags::empty())?),
         created => created?,
     }
+
     let directory = open(OFlags::NOFOLLOW)?;
-    inherit(parent, &directory, 0o1077)?;
+    inherit_permissions(parent, &directory, 0o1077)?;
     parent.sync_all()?;
     Ok(directory)
 }
 
-/// Keeps a new entry usable by all who may write to its directory, whatever this process's user and umask are. It gets the
-/// directory's owner, and those of `rights` that the directory gives its other writers.
-fn inherit(parent: &File, entry: &File, rights: u32) -> io::Result<()> {
-    let (parent, own) = (parent.metadata()?, entry.metadata()?);
-    // Only root can give files away, and a share may fix owners and modes by its mount options.
+/// Keeps a new entry usable by all who may write to its directory, whatever this process's user and
+/// umask are. It gets the directory's owner, and those of `rights` that the directory gives its
+/// other writers.
+fn inherit_permissions(parent: &File, entry: &File, rights: u32) -> io::Result<()> {
+    let parent = parent.metadata()?;
+    let own = entry.metadata()?;
+
+    // Ignore failures: only root can change a file's owner, and a share may fix owners and modes by
+    // its mount options.
     if (own.uid(), own.gid()) != (parent.uid(), parent.gid()) {
         let _ = fchown(entry, Some(parent.uid()), Some(parent.gid()))
             .or_else(|_| fchown(entry, None, Some(parent.gid())));
     }
+
+    // The permission bits of the group, and of others (with the sticky bit), if they may write.
     let writers = [0o070, 0o1007]
         .into_iter()
         .filter(|class| parent.mode() & class & 0o022 != 0);
@@ -236,7 +256,8 @@ impl Staged<'_> {
         Ok(self.file.write_all(bytes).at("write", &self.target)?)
     }
 
-    /// Completes the file. Some shares upload a file only when it is closed, or cannot rename an open one.
+    /// Completes the file. Some shares upload a file only when it is closed, or cannot rename an
+    /// open one.
     fn close(mut self, last: &[u8]) -> Result<(Unfinished, PathBuf), ArchiveError> {
         self.append(last)?;
         self.file.sync_all().at("sync", &self.target)?;

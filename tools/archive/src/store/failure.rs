@@ -13,7 +13,8 @@ const MAX_QUOTED_CHARS: usize = 300;
 /// A failed request.
 #[derive(Debug)]
 pub(super) enum Failure {
-    /// The server answered with an error. Code and message are empty if the response has no such body.
+    /// The server answered with an error. Code and message are empty if the response has no such
+    /// body.
     Response {
         status: u16,
         code: String,
@@ -23,7 +24,7 @@ pub(super) enum Failure {
     Transport { cause: String },
     /// The server was silent for too long.
     Timeout,
-    /// Anything that a repetition would meet again.
+    /// Any other failure, which a retry would not fix.
     Other { cause: String },
 }
 
@@ -45,6 +46,7 @@ impl From<object_store::Error> for Failure {
                 message,
             };
         }
+
         let innermost = causes().last().unwrap_or(&error).to_string();
         let cause = match ServerFault::behind(&error) {
             Some(ServerFault::OtherCa) => "the server's certificate comes from an unknown CA; name that CA's file in AWS_CA_BUNDLE".to_owned(),
@@ -67,7 +69,8 @@ impl Failure {
         }
     }
 
-    /// Whether the same request may succeed later. An expired token counts, since its file may be renewed late.
+    /// Returns whether the same request may succeed later. An expired token counts, since its file
+    /// may be renewed late.
     pub(super) fn is_retryable(&self) -> bool {
         match self {
             Self::Response { status, code, .. } => matches!(
@@ -90,11 +93,13 @@ impl Failure {
         }
     }
 
-    /// Whether a server may answer so because an upload has a checksum, or lacks one. There is no code for just that.
+    /// Returns whether the server may have refused an upload for having a checksum, or for lacking
+    /// one. S3 has no error code for exactly that.
     pub(super) fn may_concern_checksum(&self) -> bool {
         matches!(self.status(), Some(400 | 501)) && !self.is_retryable()
     }
 
+    /// Converts the failure to an error about the object `name`.
     pub(super) fn about(&self, name: &str) -> ArchiveError {
         let (status, code, message) = match self {
             Self::Response {
@@ -109,10 +114,12 @@ impl Failure {
                 return ArchiveError::storage(format!("{name}: {cause}"));
             }
         };
+
         let mut answer = format!("{status} {code}").trim_end().to_owned();
         if !message.is_empty() {
             answer = format!("{answer}: {message:?}");
         }
+
         let name = name.to_owned();
         match (status, code) {
             (_, "NoSuchBucket") => ArchiveError::NoBucket,
@@ -126,7 +133,8 @@ impl Failure {
     }
 }
 
-/// Returns the text of an element of an error document. The rest is not quoted, since it may repeat the session token.
+/// Returns the text of an element of an error document. The rest is not quoted, since it may repeat
+/// the session token.
 fn element(xml: &str, tag: &str) -> String {
     let rest = xml
         .split_once(&format!("<{tag}>"))
@@ -135,6 +143,7 @@ fn element(xml: &str, tag: &str) -> String {
         .chars()
         .take_while(|c| *c != '<')
         .filter(|c| !c.is_control());
+
     let entities = [
         ("&quot;", "\""),
         ("&apos;", "'"),

@@ -1,7 +1,8 @@
 //! Keeps a node's stream alive while the storage is slow or failing.
 //!
-//! Node and registry close a response that is not read for 15 s, and a snapshot cannot be resumed. So another thread writes to the
-//! storage, and while that thread is blocked the stream is read slowly into a bounded backlog.
+//! Node and registry close a response that is not read for 15 s, and a snapshot cannot be resumed.
+//! So another thread writes to the storage, and while that thread is blocked the stream is read
+//! slowly into a bounded backlog.
 
 use std::{
     io::{self, Write},
@@ -13,9 +14,12 @@ use tokio::{runtime::Handle, sync::mpsc, task::block_in_place, time::timeout};
 
 use super::wait;
 
-/// The backlog grows by this much a second. That is far above the servers' lowest rate, since TCP reopens its window in large steps.
+/// The size of a chunk. While the storage is blocked, the backlog grows by one chunk a second. That
+/// is far above the lowest rate that the servers accept, since TCP reopens its window in large
+/// steps.
 const BYTES_PER_SECOND: usize = 256 << 10;
-/// 32 MiB, which last for two minutes. With the largest part, the archiver still takes less than 100 MB.
+/// The backlog holds 32 MiB, which lasts two minutes. Even with the largest upload part, the
+/// archiver still takes less than 100 MB.
 const BACKLOG_CHUNKS: usize = 128;
 
 /// Passes what `fill` writes on to `sink`.
@@ -23,8 +27,9 @@ pub(crate) fn relay<T>(
     sink: &mut (dyn Write + Send),
     fill: impl FnOnce(&mut dyn Write) -> io::Result<T>,
 ) -> io::Result<T> {
-    let (runtime, (sender, mut backlog)) =
-        (Handle::current(), mpsc::channel::<Vec<u8>>(BACKLOG_CHUNKS));
+    let runtime = Handle::current();
+    let (sender, mut backlog) = mpsc::channel::<Vec<u8>>(BACKLOG_CHUNKS);
+
     thread::scope(|scope| {
         let writer = thread::Builder::new().spawn_scoped(scope, move || {
             let _context = runtime.enter();
@@ -33,23 +38,27 @@ pub(crate) fn relay<T>(
             }
             io::Result::Ok(())
         })?;
-        let mut chunks = Paced {
+
+        let mut chunks = BacklogWriter {
             sender,
             chunk: Vec::new(),
         };
         let filled = fill(&mut chunks).and_then(|filled| chunks.flush().map(|()| filled));
+
+        // Close the channel, so that the writer thread ends.
         drop(chunks);
         let written = block_in_place(|| writer.join()).expect("a panic ends the process");
         written.and(filled)
     })
 }
 
-struct Paced {
+/// Writes chunks to the backlog, at most one a second unless the backlog is empty.
+struct BacklogWriter {
     sender: mpsc::Sender<Vec<u8>>,
     chunk: Vec<u8>,
 }
 
-impl Write for Paced {
+impl Write for BacklogWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.chunk.len() == BYTES_PER_SECOND {
             self.flush()?;
@@ -60,7 +69,7 @@ impl Write for Paced {
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        // Returns early once the backlog is empty.
+        // Wait up to a second for the backlog to empty: only then can all slots be reserved.
         drop(wait(timeout(
             Duration::from_secs(1),
             self.sender.reserve_many(BACKLOG_CHUNKS),

@@ -243,7 +243,7 @@ async fn a_timeline_shares_and_repairs_its_parents_packs_up_to_its_branch() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn other_receipts_are_not_packed() {
+async fn mismatched_receipts_are_not_packed() {
     let fixture = Fixture::new(4);
     let (chain, line) = (&fixture.chain, line(&fixture.chain));
     let blocks = history(chain, Height(3));
@@ -292,7 +292,7 @@ fn a_stream_of_an_earlier_release_has_no_results() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leftover_segments_and_packs_do_not_keep_a_new_archive_out() {
+async fn leftover_segments_and_packs_do_not_prevent_a_new_archive() {
     let fixture = upgraded();
     pack(&fixture, &fixture.chain, 1, 10);
     let create = || {

@@ -129,7 +129,7 @@ async fn other_blocks_do_not_replace_a_segment() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_base_does_not_count_and_goes_only_when_its_blocks_have_a_copy() {
+async fn a_damaged_base_is_ignored_and_deleted_only_once_its_blocks_have_a_copy() {
     let fixture = filled();
     let bases = fixture.catalog().bases;
     let discard = || with_scrub(&fixture, |scrub| scrub.discard(&bases[1])).unwrap();

@@ -79,7 +79,7 @@ pub(crate) fn grow_through_every_record(chain: &Chain, has_certificate_of_6: boo
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_chain_comes_back_across_every_kind_of_record() {
+async fn a_chain_is_restored_across_every_kind_of_epoch_record() {
     for has_certificate in [false, true] {
         let fixture = Fixture::new(2);
         let (chain, other) = (&fixture.chain, &fixture.node());

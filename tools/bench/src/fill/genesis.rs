@@ -1,4 +1,5 @@
-//! The genesis of a filled chain: the development accounts, and as many other accounts and slots as wanted.
+//! The genesis of a generated chain: the development accounts, and any number of other accounts and
+//! storage slots.
 
 use std::io::Write;
 
@@ -8,11 +9,12 @@ use axolotl_common::genesis::{AxolotlGenesis, dev_genesis};
 
 /// Contracts that share the slots.
 pub(super) const CONTRACTS: usize = 10;
-/// Stores the second word of the call data in the slot that the first one names, and logs the name of the slot as a topic:
+/// Bytecode that takes a slot and a value as call data, stores the value in the slot, and logs the
+/// slot as a topic:
 /// `PUSH1 32 CALLDATALOAD PUSH1 0 CALLDATALOAD SSTORE PUSH1 0 CALLDATALOAD PUSH1 0 PUSH1 0 LOG1 STOP`.
-const STORE: &str = "0x6020356000355560003560006000a100";
+const STORE_CODE: &str = "0x6020356000355560003560006000a100";
 
-/// Returns an address that begins with this byte. Nobody has its key.
+/// Returns an address that begins with `kind` and ends with `number`. Nobody has its key.
 fn address(kind: u8, number: usize) -> Address {
     let mut bytes = [0; 20];
     bytes[0] = kind;
@@ -30,7 +32,8 @@ pub(super) fn contract(number: usize) -> Address {
     address(0xfc, number)
 }
 
-/// Writes the genesis document as text. It is never held as a whole: ten million accounts are 600 MB.
+/// Writes the genesis document as text. The text is streamed rather than built in memory, because
+/// ten million accounts take 600 MB.
 ///
 /// # Errors
 /// When the text cannot be written.
@@ -41,21 +44,24 @@ pub(super) fn write(
     accounts: usize,
     slots: usize,
 ) -> anyhow::Result<()> {
+    // Split the development genesis at the end of its `alloc` object, to insert more accounts.
     let mut base = dev_genesis(axolotl, timestamp);
-    let mut development = base["alloc"].take().to_string();
-    development.pop(); // the closing bracket
+    let mut dev_accounts = base["alloc"].take().to_string();
+    dev_accounts.pop(); // the closing bracket
     let base = base.to_string();
     let parts = base.split_once("\"alloc\":null");
     let (before, after) = parts.context("the development genesis has no accounts")?;
-    write!(out, "{before}\"alloc\":{development}")?;
+    write!(out, "{before}\"alloc\":{dev_accounts}")?;
+
     for number in 0..accounts {
         let address = account(number);
         write!(out, ",\"{address:#x}\":{{\"balance\":\"0x1\"}}")?;
     }
+
     for number in 0..CONTRACTS.min(slots) {
         write!(
             out,
-            ",\"{:#x}\":{{\"balance\":\"0x0\",\"code\":\"{STORE}\",\"storage\":{{",
+            ",\"{:#x}\":{{\"balance\":\"0x0\",\"code\":\"{STORE_CODE}\",\"storage\":{{",
             contract(number)
         )?;
         // Slot `i` is slot `i / CONTRACTS` of contract `i % CONTRACTS`.
@@ -65,6 +71,7 @@ pub(super) fn write(
         }
         write!(out, "}}}}")?;
     }
+
     write!(out, "}}{after}")?;
     Ok(())
 }

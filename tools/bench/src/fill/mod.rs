@@ -1,9 +1,9 @@
-//! `axolotl bench fill`: makes the data directories of a chain with as many blocks, accounts and slots as wanted, so
-//! that one can measure how the cost of a start, a join or a block grows with them.
+//! `axolotl bench fill`: generates the data directories of a chain with any number of blocks,
+//! accounts and storage slots, to measure how the cost of a start, a join or a block scales.
 //!
-//! The blocks are executed and written by the node's own packages ([`BlockWriter`]), and certified by the validators'
-//! keys, which lie in the directories. A node cannot tell them from blocks that were voted on. Accounts and slots are
-//! part of the genesis; each block has transactions that change some of them.
+//! The blocks are executed and written by the node's own packages ([`BlockWriter`]), and certified
+//! with the validators' keys from the directories. A node cannot tell them from blocks that were
+//! voted on. The accounts and slots are part of the genesis, and each block changes some of them.
 
 mod genesis;
 mod writer;
@@ -87,15 +87,16 @@ pub struct FillArgs {
     output: OutputArgs,
 }
 
-/// Blocks between two syncs. A node syncs each: it has promised something, and this program has not.
-const SYNC_INTERVAL: u64 = 1_000;
+/// Blocks between two syncs to disk. A node syncs every block because it promises durability, which
+/// this command does not.
+const BLOCKS_PER_SYNC: u64 = 1_000;
 /// Blocks whose transactions are signed ahead of their execution.
-const SIGNED_AHEAD: usize = 256;
+const BLOCKS_SIGNED_AHEAD: usize = 256;
 /// Gas of a write to a slot.
 const STORE_GAS: u64 = 50_000;
 /// Name of the genesis document while it is written.
-const DRAFT: &str = "genesis.draft";
-/// Fees that any block of a filled chain takes.
+const GENESIS_DRAFT_FILE: &str = "genesis.draft";
+/// Fees that are high enough for every block of a generated chain.
 const FEES: Fees = Fees {
     max_fee: 1_000_000_000_000,
     tip: 1,
@@ -104,34 +105,48 @@ const FEES: Fees = Fees {
 /// Makes the chain and prints a summary.
 ///
 /// # Errors
-/// When a directory holds a chain already, the genesis is larger than nodes take, or something cannot be written.
+/// When a directory already holds a chain, the genesis is larger than nodes accept, or a write
+/// fails.
 pub fn run(args: &FillArgs) -> anyhow::Result<ExitCode> {
     let started = Instant::now();
     let (authority, signer) = authority(args)?;
     let mut validators = Vec::with_capacity(args.keys.len());
     for (path, number) in args.keys.iter().zip(1..) {
-        validators.push(validator(path, number)?);
+        validators.push(open_validator_dir(path, number)?);
     }
     let (first, others) = validators
         .split_first()
         .context("--keys names no directory")?;
-    let genesis = give_genesis(args, &validators, authority, &first.path().join(DRAFT))?;
+
+    let genesis = install_genesis(
+        args,
+        &validators,
+        authority,
+        &first.path().join(GENESIS_DRAFT_FILE),
+    )?;
     let hash = genesis.document.hash();
-    // What appears in the directory from here on belongs to the chain, and is the same for every validator.
-    let own = names_in(first.path())?;
+
+    // Files that appear from here on belong to the chain and are the same for every validator, so
+    // write them once and copy them to the other directories.
+    let preexisting_names = names_in(first.path())?;
     write_blocks(args, &validators, signer.as_ref(), genesis)?;
     let names = names_in(first.path())?;
-    let made: Vec<&PathBuf> = names.iter().filter(|name| !own.contains(name)).collect();
+    let chain_file_names: Vec<&PathBuf> = names
+        .iter()
+        .filter(|name| !preexisting_names.contains(name))
+        .collect();
     for other in others {
-        for name in &made {
+        for name in &chain_file_names {
             copy(&first.path().join(name), &other.path().join(name))?;
         }
     }
+
     let seconds = started.elapsed().as_secs_f64();
     let mut bytes = size_of(&first.genesis_path())?;
-    for name in &made {
+    for name in &chain_file_names {
         bytes += size_of(&first.path().join(name))?;
     }
+
     if args.output.json {
         output::print_json(&json!({
             "blocks": args.blocks,
@@ -149,6 +164,7 @@ pub fn run(args: &FillArgs) -> anyhow::Result<ExitCode> {
         }))?;
         return Ok(ExitCode::SUCCESS);
     }
+
     let facts = table::facts(&[
         ("Blocks", args.blocks.to_string()),
         ("Genesis hash", hash.to_string()),
@@ -184,6 +200,7 @@ fn authority(args: &FillArgs) -> anyhow::Result<(Option<PublicKey>, Option<KeyPa
         args.epochs <= args.blocks / 2,
         "--epochs: at most half of --blocks"
     );
+
     let Some(given) = &args.authority_key else {
         return Ok((None, None));
     };
@@ -194,6 +211,7 @@ fn authority(args: &FillArgs) -> anyhow::Result<(Option<PublicKey>, Option<KeyPa
         );
         return Ok((Some(public), None));
     }
+
     let read = || anyhow::Ok(key_file::read(&user_file::read(Path::new(given))?, None)?);
     let key = read()
         .with_context(|| format!("--authority-key {given}: expected a public key or a key file"))?;
@@ -201,7 +219,7 @@ fn authority(args: &FillArgs) -> anyhow::Result<(Option<PublicKey>, Option<KeyPa
 }
 
 /// Opens the data directory of a validator that has no chain yet.
-fn validator(path: &Path, number: u64) -> anyhow::Result<DataDir> {
+fn open_validator_dir(path: &Path, number: u64) -> anyhow::Result<DataDir> {
     let mut data = DataDir::open(path)?;
     ensure!(
         !data.genesis_path().exists(),
@@ -214,8 +232,8 @@ fn validator(path: &Path, number: u64) -> anyhow::Result<DataDir> {
     Ok(data)
 }
 
-/// Makes the genesis document, and gives it to every validator. `draft` is where it is written first.
-fn give_genesis(
+/// Writes the genesis document to the temporary file `draft`, and installs it for every validator.
+fn install_genesis(
     args: &FillArgs,
     validators: &[DataDir],
     authority: Option<PublicKey>,
@@ -229,8 +247,11 @@ fn give_genesis(
         })
     };
     let members: Vec<Member> = validators.iter().filter_map(member).collect();
+
+    // Blocks are one second apart, so backdate the genesis to make the chain end at the present.
     let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs();
     let timestamp = now.saturating_sub(args.blocks);
+
     let file = File::create(draft).with_context(|| draft.display().to_string())?;
     let mut text = BufWriter::new(file);
     let interval = args.min_block_interval.unwrap_or_default();
@@ -241,6 +262,7 @@ fn give_genesis(
     }))?;
     genesis::write(&mut text, &axolotl, timestamp, args.accounts, args.slots)?;
     text.flush()?;
+
     let directory = draft
         .parent()
         .context("the draft has no parent directory")?;
@@ -265,16 +287,18 @@ fn write_blocks(
         ..StorageOptions::default()
     };
     let writer = BlockWriter::open_data(&validators[0], genesis, options)?;
-    let (signed, blocks) = sync_channel(SIGNED_AHEAD);
+
+    // One thread signs transactions while this thread executes and writes the blocks.
+    let (signed_blocks, blocks) = sync_channel(BLOCKS_SIGNED_AHEAD);
     thread::scope(|scope| {
         scope.spawn(move || {
-            let each = args.transactions as u64;
+            let transactions_per_block = args.transactions as u64;
             let senders: Vec<Account> = (0..DEV_SECRETS.len()).map(Account::dev).collect();
             for block in 0..args.blocks {
-                let numbers = block * each..(block + 1) * each;
+                let numbers = block * transactions_per_block..(block + 1) * transactions_per_block;
                 let transactions = numbers.map(|number| transaction(args, &senders, number));
-                // Nobody receives any more when a block could not be written.
-                if signed.send(transactions.collect()).is_err() {
+                // The receiver is dropped when a block cannot be written.
+                if signed_blocks.send(transactions.collect()).is_err() {
                     return;
                 }
             }
@@ -285,25 +309,29 @@ fn write_blocks(
 }
 
 /// The transactions of one block.
-type Signed = Result<Vec<Tx>, TransactionError>;
+type BlockTransactions = Result<Vec<Tx>, TransactionError>;
 
 fn append_all(
     args: &FillArgs,
     writer: &BlockWriter,
     keys: &[KeyPair],
     authority: Option<&KeyPair>,
-    blocks: Receiver<Signed>,
+    blocks: Receiver<BlockTransactions>,
 ) -> anyhow::Result<()> {
     let tip = writer.chain().tip();
     let signers = &keys[..tip.validators.quorum()];
     let bar = output::bar(args.blocks);
-    // The last block begins no epoch: a registry waits for the first block of each.
-    let spacing = args.blocks / (args.epochs + 1);
+
+    // Do not put an epoch record into the last block: a registry waits for the first block of each
+    // epoch.
+    let blocks_per_epoch = args.blocks / (args.epochs + 1);
     for (height, transactions) in (1..).zip(blocks) {
-        let is_due = height % spacing == 0 && height / spacing <= args.epochs;
+        let is_epoch_record_due =
+            height % blocks_per_epoch == 0 && height / blocks_per_epoch <= args.epochs;
         let record = authority
-            .filter(|_| is_due)
+            .filter(|_| is_epoch_record_due)
             .map(|key| writer.next_record(key));
+
         let term = (height - 1) / DEFAULT_LEADER_TERM_BLOCKS;
         let leader = &keys[(term % keys.len() as u64) as usize];
         let attributes = BlockAttributes {
@@ -314,7 +342,8 @@ fn append_all(
         writer
             .append(attributes, transactions?, Round(0), signers)
             .context("choose fewer --transactions")?;
-        if height % SYNC_INTERVAL == 0 {
+
+        if height % BLOCKS_PER_SYNC == 0 {
             writer.publish()?;
             bar.set_position(height);
             bar.set_message(format!("blocks, {} s left", bar.eta().as_secs()));
@@ -324,17 +353,18 @@ fn append_all(
     Ok(())
 }
 
-/// Returns transaction `number` of the chain: the senders take turns, and so do a transfer to one of the
-/// accounts and a write to one of the slots.
+/// Returns transaction `number` of the chain. The senders take turns, and transfers to the accounts
+/// alternate with writes to the slots.
 fn transaction(args: &FillArgs, senders: &[Account], number: u64) -> Result<Tx, TransactionError> {
-    let place = number as usize;
-    let (sender, nonce) = (
-        &senders[place % senders.len()],
-        number / senders.len() as u64,
-    );
-    let action = if args.slots > 0 && !place.is_multiple_of(2) {
-        let slot = place / 2 % args.slots;
-        let (contract, slot) = (slot % genesis::CONTRACTS, slot / genesis::CONTRACTS);
+    let index = number as usize;
+    let sender = &senders[index % senders.len()];
+    let nonce = number / senders.len() as u64;
+
+    let is_slot_write = args.slots > 0 && !index.is_multiple_of(2);
+    let action = if is_slot_write {
+        let global_slot = index / 2 % args.slots;
+        let contract = global_slot % genesis::CONTRACTS;
+        let slot = global_slot / genesis::CONTRACTS;
         let words = [U256::from(slot), U256::from(number + 2)];
         let words = words.map(|word| word.to_be_bytes::<32>());
         Action::call(
@@ -343,21 +373,21 @@ fn transaction(args: &FillArgs, senders: &[Account], number: u64) -> Result<Tx, 
             STORE_GAS,
         )
     } else {
-        let to = genesis::account(place / 2 % args.accounts.max(1));
+        let to = genesis::account(index / 2 % args.accounts.max(1));
         Action::transfer(to, U256::ONE)
     };
+
     let signed = action.sign(sender, DEV_CHAIN_ID, nonce, FEES);
-    // Signed right here: the sender need not be recovered.
+    // The sender is known, so skip recovering it from the signature.
     Transaction::from_stored(&signed.raw, sender.address()).map(Arc::new)
 }
 
 fn names_in(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let entries = fs::read_dir(directory).with_context(|| directory.display().to_string())?;
-    let names = entries.map(|entry| Ok(entry?.file_name().into()));
-    names.collect()
+    entries.map(|entry| Ok(entry?.file_name().into())).collect()
 }
 
-/// Copies a file, or a directory with what is in it.
+/// Copies a file, or a directory recursively.
 fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
     if !from.is_dir() {
         fs::copy(from, to).with_context(|| format!("copying to {}", to.display()))?;
@@ -370,7 +400,7 @@ fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns the bytes of a file, or of a directory with what is in it.
+/// Returns the size in bytes of a file, or of all files under a directory.
 fn size_of(path: &Path) -> anyhow::Result<u64> {
     if !path.is_dir() {
         return Ok(fs::metadata(path)?.len());

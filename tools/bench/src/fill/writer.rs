@@ -12,7 +12,8 @@ use axolotl_common::{
 use axolotl_ledger::{BlockAttributes, ChainSpec, SkipReason, Tx, TxSource, Unlimited};
 use axolotl_storage::{DataDir, genesis_file::GenesisHead};
 
-/// The chain in a data directory. Its blocks are decided by the keys of its validators, without votes.
+/// Appends blocks to the chain in a data directory. The blocks are certified directly with the
+/// validators' keys, without running consensus.
 pub struct BlockWriter {
     chain: Chain,
 }
@@ -24,10 +25,11 @@ impl BlockWriter {
     /// When the genesis is invalid, or the directory cannot be used.
     pub fn open(directory: &Path, genesis: GenesisDocument) -> anyhow::Result<Self> {
         let (spec, state) = ChainSpec::from_document(genesis)?;
-        Self::with(directory, spec, state.into(), StorageOptions::default())
+        Self::open_with_spec(directory, spec, state.into(), StorageOptions::default())
     }
 
-    /// Opens or creates the chain of the genesis in a data directory, whose accounts may be more than fit into memory.
+    /// Opens or creates the chain of the genesis file in a data directory. The genesis may have
+    /// more accounts than fit in memory.
     ///
     /// # Errors
     /// As [`Self::open`].
@@ -37,7 +39,7 @@ impl BlockWriter {
         options: StorageOptions,
     ) -> anyhow::Result<Self> {
         let spec = ChainSpec::with_state_root(genesis.document, genesis.state_root)?;
-        Self::with(
+        Self::open_with_spec(
             data.path(),
             spec,
             GenesisState::File(data.genesis_path()),
@@ -45,7 +47,7 @@ impl BlockWriter {
         )
     }
 
-    fn with(
+    fn open_with_spec(
         directory: &Path,
         spec: Arc<ChainSpec>,
         state: GenesisState,
@@ -76,8 +78,8 @@ impl BlockWriter {
         record.sign(&self.chain.spec().chain, authority)
     }
 
-    /// Appends a block with these transactions in this order, and the certificate that these signers give it in a
-    /// round. It is neither durable nor visible before [`Self::publish`].
+    /// Appends a block with `transactions` in the given order, certified by `signers` in `round`.
+    /// The block is neither durable nor visible before [`Self::publish`].
     ///
     /// # Errors
     /// When the block cannot hold a transaction, or cannot be written.
@@ -88,22 +90,25 @@ impl BlockWriter {
         round: Round,
         signers: &[KeyPair],
     ) -> anyhow::Result<()> {
-        let mut transactions = Ordered {
-            waiting: transactions.into_iter(),
-            left_out: None,
+        let mut transactions = OrderedTxSource {
+            remaining: transactions.into_iter(),
+            first_left_out: None,
         };
         let block = self
             .chain
             .build(attributes, &mut transactions, &Unlimited)?;
         let height = Height(block.block.header.number);
-        if let Some((hash, why)) = transactions.left_out {
+
+        if let Some((hash, why)) = transactions.first_left_out {
             bail!("block {height} cannot hold transaction {hash}: {why}");
         }
         ensure!(
-            transactions.waiting.as_slice().is_empty(),
+            transactions.remaining.as_slice().is_empty(),
             "block {height} is full before its last transaction"
         );
-        let (chain, hash) = (&self.chain.spec().chain, Hash(block.hash.0));
+
+        let chain = &self.chain.spec().chain;
+        let hash = Hash(block.hash.0);
         let epoch = self.chain.tip().validators.epoch();
         let vote = vote_sign_bytes(chain, epoch, height, round, VoteKind::Precommit, Some(hash));
         let sign = |signer: &KeyPair| (signer.public(), signer.sign(&vote));
@@ -134,25 +139,26 @@ impl BlockWriter {
     }
 }
 
-/// Transactions that are all to be in the block, in their order.
-struct Ordered {
-    waiting: vec::IntoIter<Tx>,
-    left_out: Option<(B256, SkipReason)>,
+/// A source of transactions that must all be in the block, in order. It stops at the first
+/// transaction that is left out.
+struct OrderedTxSource {
+    remaining: vec::IntoIter<Tx>,
+    first_left_out: Option<(B256, SkipReason)>,
 }
 
-impl TxSource for Ordered {
+impl TxSource for OrderedTxSource {
     fn next(&mut self) -> Option<Tx> {
-        match self.left_out {
-            None => self.waiting.next(),
+        match self.first_left_out {
+            None => self.remaining.next(),
             Some(_) => None,
         }
     }
 
     fn skip_sender(&mut self, tx: &Tx, why: &SkipReason) {
-        self.left_out = Some((tx.hash(), why.clone()));
+        self.first_left_out = Some((tx.hash(), why.clone()));
     }
 
     fn interrupted(&mut self, tx: &Tx) {
-        self.left_out = Some((tx.hash(), SkipReason::Time));
+        self.first_left_out = Some((tx.hash(), SkipReason::Time));
     }
 }

@@ -2,17 +2,17 @@ use alloy_primitives::{Address, B256};
 use serde_json::json;
 
 use super::*;
-use crate::plan::Planned;
+use crate::plan::PlannedTx;
 
 /// A load of `count` transactions from `senders` accounts to nodes that do not exist.
-fn load(count: usize, senders: u8, batch: usize) -> Load {
-    let planned = |index: usize| Planned {
+fn load(count: usize, senders: u8, batch_size: usize) -> Load {
+    let planned = |index: usize| PlannedTx {
         hash: B256::with_last_byte(index as u8),
         request: format!("{index}").into_bytes().into(),
     };
     let plan = Plan {
         transactions: (0..count).map(planned).collect(),
-        by_hash: (0..count)
+        index_by_hash: (0..count)
             .map(|index| (planned(index).hash, index))
             .collect(),
         senders: (0..senders).map(Address::with_last_byte).collect(),
@@ -21,7 +21,12 @@ fn load(count: usize, senders: u8, batch: usize) -> Load {
         let (url, token) = (url.to_owned(), None);
         Target::new(&Endpoint { url, token }, Duration::from_secs(1)).unwrap()
     };
-    Load::new(["http://a", "http://b"].map(target).into(), plan, batch, 1)
+    Load::new(
+        ["http://a", "http://b"].map(target).into(),
+        plan,
+        batch_size,
+        1,
+    )
 }
 
 #[test]
@@ -47,7 +52,7 @@ fn answers_count_once_for_each_transaction() {
 }
 
 #[test]
-fn those_that_send_together_use_one_node_and_one_request() {
+fn a_sender_group_uses_one_node_and_one_request() {
     let load = load(12, 6, 2);
     let groups: Vec<usize> = (0..12).map(|index| load.group_of(index)).collect();
     assert_eq!(groups, [0, 0, 1, 1, 2, 2, 0, 0, 1, 1, 2, 2]);
@@ -59,14 +64,14 @@ fn those_that_send_together_use_one_node_and_one_request() {
 
 #[test]
 fn requests_are_due_evenly_and_those_of_a_batch_at_once() {
-    let started = Instant::now();
-    let due = |batch, index| {
+    let started_at = Instant::now();
+    let due = |batch_size, index| {
         let schedule = Schedule {
-            started,
-            rate: 1_000.0,
-            batch,
+            started_at,
+            requests_per_s: 1_000.0,
+            batch_size,
         };
-        (schedule.due(index) - started).as_millis()
+        (schedule.due(index) - started_at).as_millis()
     };
     assert_eq!([0, 1, 2_500].map(|index| due(1, index)), [0, 1, 2_500]);
     assert_eq!(

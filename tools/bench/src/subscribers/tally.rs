@@ -1,12 +1,13 @@
-//! What a subscriber should have received, and what it has. Pure.
+//! Compares what a subscriber has received with what it should have received. The module is pure.
 //!
-//! All subscribers begin after the same block, and a node sends the logs of a block before its head. So a subscriber with
-//! the head of a block has all logs up to it, or has missed some.
+//! All subscribers start after the same block, and a node sends a block's logs before its head. So
+//! when a head arrives, any log up to that block that has not arrived is missing.
 
 use alloy_primitives::U64;
 use serde::Deserialize;
 
-/// The parts of a notification that are looked at: the bench shares the machine with the nodes.
+/// The parts of a notification that the bench needs. The rest is skipped to leave CPU time to the
+/// nodes, which share the machine.
 #[derive(Debug, Deserialize)]
 pub(super) struct Notification {
     pub(super) params: Params,
@@ -25,7 +26,7 @@ pub(super) struct Event {
     /// Height of the block.
     #[serde(alias = "blockNumber")]
     number: U64,
-    /// Place of a log among all logs of its block; heads have none.
+    /// Position of a log among all logs of its block; heads have none.
     log_index: Option<U64>,
 }
 
@@ -39,32 +40,33 @@ impl Event {
 /// What one subscriber has received.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Tally {
-    /// The block after which it subscribed.
-    after: u64,
-    /// Notifications.
+    /// The height of the block after which the subscription starts.
+    start_after_height: u64,
+    /// The number of notifications received.
     pub(super) frames: u64,
     /// Height of the last head.
     pub(super) head: u64,
-    heads: u64,
-    last_log: Option<(u64, u64)>,
-    logs: u64,
-    /// Logs that had arrived with the last head.
-    logs_at_head: u64,
+    head_count: u64,
+    /// The block height and log index of the latest log.
+    last_log_position: Option<(u64, u64)>,
+    log_count: u64,
+    /// The value of `log_count` when the last head arrived.
+    log_count_at_head: u64,
     /// Events that came again, or after a later one.
     pub(super) repeated: u64,
 }
 
 impl Tally {
-    /// Returns that of a subscriber that gets everything after the block at this height.
+    /// Creates the tally of a subscriber that should receive everything above `height`.
     pub(super) fn after(height: u64) -> Self {
         Self {
-            after: height,
+            start_after_height: height,
             frames: 0,
             head: height,
-            heads: 0,
-            last_log: None,
-            logs: 0,
-            logs_at_head: 0,
+            head_count: 0,
+            last_log_position: None,
+            log_count: 0,
+            log_count_at_head: 0,
             repeated: 0,
         }
     }
@@ -76,26 +78,29 @@ impl Tally {
         match event.log_index.map(|index| (height, index.to::<u64>())) {
             None if height > self.head => {
                 self.head = height;
-                self.heads += 1;
-                self.logs_at_head = self.logs;
+                self.head_count += 1;
+                self.log_count_at_head = self.log_count;
             }
-            Some(place) if Some(place) > self.last_log => {
-                self.last_log = Some(place);
-                self.logs += 1;
+            Some(position) if Some(position) > self.last_log_position => {
+                self.last_log_position = Some(position);
+                self.log_count += 1;
             }
             _ => self.repeated += 1,
         }
     }
 
-    /// Returns how many events up to the block at `end` it has missed; `logs` is the number of logs in the first blocks
-    /// after the one at which it began, for each number of blocks.
-    pub(super) fn missing(&self, end: u64, logs: &[u64]) -> u64 {
-        let blocks = end.max(self.head) - self.after;
-        let place = usize::try_from(blocks).unwrap_or(usize::MAX);
-        let all_logs = logs.get(place).or(logs.last()).copied();
+    /// Returns how many heads and logs the subscriber missed up to the block at `end`.
+    /// `cumulative_logs[n]` is the number of logs in the subscription's first `n` blocks.
+    pub(super) fn missing(&self, end: u64, cumulative_logs: &[u64]) -> u64 {
+        let blocks = end.max(self.head) - self.start_after_height;
+        let index = usize::try_from(blocks).unwrap_or(usize::MAX);
+        let all_logs = cumulative_logs
+            .get(index)
+            .or(cumulative_logs.last())
+            .copied();
         let missing_logs = all_logs
             .unwrap_or_default()
-            .saturating_sub(self.logs_at_head);
-        blocks - self.heads + missing_logs
+            .saturating_sub(self.log_count_at_head);
+        blocks - self.head_count + missing_logs
     }
 }

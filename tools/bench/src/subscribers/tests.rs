@@ -43,7 +43,7 @@ fn log(height: u64, index: u64) -> Value {
 }
 
 #[tokio::test]
-async fn what_is_missing_or_repeated_is_counted_and_the_reason_of_the_end_kept() {
+async fn missing_and_repeated_events_are_counted_and_the_close_reason_is_kept() {
     let both = json!([{ "id": 1, "result": "0x1" }, { "id": 2, "result": "0x2" }]);
     let events = vec![
         head(6),
@@ -57,7 +57,7 @@ async fn what_is_missing_or_repeated_is_counted_and_the_reason_of_the_end_kept()
         head(9),
     ];
     let (socket, url) = open(node(both, events).await, B256::ZERO).await.unwrap();
-    let arrivals = Arc::new(Arrivals::default());
+    let arrivals = Arc::new(BlockArrivals::default());
     arrivals.start_at(7);
     let (_end, until) = watch::channel(u64::MAX);
     let received = receive(socket, url, Tally::after(5), Arc::clone(&arrivals), until);

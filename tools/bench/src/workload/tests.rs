@@ -81,11 +81,12 @@ impl Bed {
         created
     }
 
-    async fn set(&mut self, workload: Workload) -> Scene {
-        let scene = Scene::set(workload, 300, async |actions| Ok(self.send(actions))).await;
-        let scene = scene.unwrap();
-        self.send(scene.equipment(&[Account::dev(SENDER).address()]));
-        scene
+    async fn deploy(&mut self, workload: Workload) -> DeployedWorkload {
+        let deployed_workload =
+            DeployedWorkload::deploy(workload, 300, async |actions| Ok(self.send(actions))).await;
+        let deployed_workload = deployed_workload.unwrap();
+        self.send(deployed_workload.sender_setup_actions(&[Account::dev(SENDER).address()]));
+        deployed_workload
     }
 
     /// Returns the number that a call gives; `None` when it reverts.
@@ -130,9 +131,9 @@ async fn every_workload_does_what_it_says_within_its_gas() {
     let sender = Account::dev(SENDER).address();
     for workload in Workload::value_variants() {
         let mut bed = Bed::new();
-        let scene = bed.set(*workload).await;
+        let deployed_workload = bed.deploy(*workload).await;
         for index in 0..3 {
-            let action = scene.action(&[sender], index);
+            let action = deployed_workload.action(&[sender], index);
             let receipt = bed.execute(SENDER, action.clone());
             assert!(receipt.success, "{workload}: {receipt:?}");
             let used = receipt.gas_used;
@@ -142,33 +143,39 @@ async fn every_workload_does_what_it_says_within_its_gas() {
                 action.gas
             );
         }
-        match scene {
-            Scene::Transfer => {}
-            Scene::TransferRandom { recipients } => {
+        match deployed_workload {
+            DeployedWorkload::Transfer => {}
+            DeployedWorkload::TransferRandom { recipients } => {
                 let filled: Vec<_> = (0..recipients).map(fill::account).collect();
-                let to = |index| *scene.action(&[sender], index).to.to().unwrap();
+                let to = |index| *deployed_workload.action(&[sender], index).to.to().unwrap();
                 let paid: Vec<_> = (0..50).map(to).collect();
                 assert!(paid.iter().all(|account| filled.contains(account)));
                 assert!(paid.iter().any(|account| *account != paid[0]));
             }
-            Scene::Erc20 { token, holders } => {
+            DeployedWorkload::Erc20 { token, holders } => {
                 assert_eq!(holders, if *workload == Workload::Erc20 { 300 } else { 1 });
-                assert_eq!(bed.balance(token, sender), TOKENS - 3);
+                assert_eq!(bed.balance(token, sender), MINTED_TOKENS - 3);
                 let paid = if holders == 1 { 3 } else { 1 };
-                assert_eq!(bed.balance(token, holder(0)), TOKENS + paid);
+                assert_eq!(bed.balance(token, holder(0)), MINTED_TOKENS + paid);
             }
-            Scene::Swap { token, router } => {
-                assert_eq!(bed.balance(token, sender), TOKENS - 3 * SWAPPED);
-                let arguments = words(&[SWAPPED, 1]);
+            DeployedWorkload::Swap { token, router } => {
+                assert_eq!(
+                    bed.balance(token, sender),
+                    MINTED_TOKENS - 3 * TOKENS_PER_SWAP
+                );
+                let arguments = words(&[TOKENS_PER_SWAP, 1]);
                 let bought = bed.ask(router, contracts::call("swap(uint256,uint256)", arguments));
                 // The same sum through two pools of equal reserves, less 0.3 % twice.
-                let expected = (SWAPPED as f64 * 0.997 * 0.997) as u64;
+                let expected = (TOKENS_PER_SWAP as f64 * 0.997 * 0.997) as u64;
                 let bought: u64 = bought.unwrap().to();
                 assert!(bought.abs_diff(expected) <= 2, "{bought}, not {expected}");
-                let too_much = contracts::call("swap(uint256,uint256)", words(&[SWAPPED, SWAPPED]));
+                let too_much = contracts::call(
+                    "swap(uint256,uint256)",
+                    words(&[TOKENS_PER_SWAP, TOKENS_PER_SWAP]),
+                );
                 assert_eq!(bed.ask(router, too_much), None);
             }
-            Scene::Create { .. } => {
+            DeployedWorkload::Create { .. } => {
                 let created = sender.create(bed.nonces[SENDER] - 1);
                 assert_eq!(bed.balance(created, sender), 0);
                 let supply = contracts::call("totalSupply()", []);
@@ -181,7 +188,7 @@ async fn every_workload_does_what_it_says_within_its_gas() {
 #[tokio::test]
 async fn the_token_moves_only_what_its_owner_has_or_allows() {
     let mut bed = Bed::new();
-    let Scene::Erc20 { token, .. } = bed.set(Workload::Erc20Hot).await else {
+    let DeployedWorkload::Erc20 { token, .. } = bed.deploy(Workload::Erc20Hot).await else {
         panic!("another scene");
     };
     let (sender, payer) = (
@@ -192,8 +199,8 @@ async fn the_token_moves_only_what_its_owner_has_or_allows() {
         let arguments = [payer.into_word(), U256::from(amount).into()];
         contracts::call("transfer(address,uint256)", arguments)
     };
-    assert_eq!(bed.ask(token, transfer(TOKENS)), Some(U256::ONE));
-    assert_eq!(bed.ask(token, transfer(TOKENS + 1)), None);
+    assert_eq!(bed.ask(token, transfer(MINTED_TOKENS)), Some(U256::ONE));
+    assert_eq!(bed.ask(token, transfer(MINTED_TOKENS + 1)), None);
 
     let take = |from: Address, amount: u64| {
         let arguments = [
@@ -215,5 +222,5 @@ async fn the_token_moves_only_what_its_owner_has_or_allows() {
     assert!(bed.execute(PAYER, take(sender, 5)).success);
     assert!(!bed.execute(PAYER, take(sender, 1)).success);
     assert_eq!(bed.balance(token, payer), 5);
-    assert_eq!(bed.balance(token, sender), TOKENS - 5);
+    assert_eq!(bed.balance(token, sender), MINTED_TOKENS - 5);
 }

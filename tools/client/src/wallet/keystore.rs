@@ -1,10 +1,13 @@
 //! Web3 Secret Storage, version 3: a secret key encrypted by a password, as geth and eth-account
 //! write and read it.
 //!
-//! Written: scrypt (N = 2^17, r = 8, p = 1, the least that OWASP recommends; 128 MiB and about half
-//! a second), AES-128-CTR, Keccak-256 over half of the derived key and the ciphertext. Read: scrypt
-//! and PBKDF2-HMAC-SHA256 with any costs up to those of [`MAX_SCRYPT_BYTES`] and its neighbours; a
-//! file that asks for more is refused before it costs anything.
+//! New files use scrypt (N = 2^17, r = 8, p = 1, the least that OWASP recommends; 128 MiB and about
+//! half a second) and AES-128-CTR. The MAC is Keccak-256 over the second half of the derived key
+//! and the ciphertext.
+//!
+//! Files that are read may use scrypt or PBKDF2-HMAC-SHA256. A file whose cost parameters exceed
+//! [`MAX_SCRYPT_BYTES`], `MAX_SCRYPT_WORK` or `MAX_PBKDF2_ROUNDS` is refused before any key is
+//! derived.
 
 use aes::{
     Aes128,
@@ -18,13 +21,13 @@ use zeroize::Zeroizing;
 
 use crate::accounts::Account;
 
-/// Largest keystore file, bytes.
+/// The size limit of a keystore file.
 pub const MAX_KEYSTORE_BYTES: u64 = 64 << 10;
-/// Most memory that reading a file may take. geth's standard takes a quarter of it.
+/// The most memory that scrypt may use to open a file. geth's standard parameters need a quarter.
 pub const MAX_SCRYPT_BYTES: u64 = 1 << 30;
-/// Most memory times passes of scrypt: about a minute.
+/// The limit on scrypt's memory in bytes multiplied by its passes (`p`): about a minute of work.
 const MAX_SCRYPT_WORK: u64 = 8 << 30;
-/// Most rounds of PBKDF2: ten times those of eth-account.
+/// The limit on the rounds of PBKDF2: ten times as many as eth-account uses.
 const MAX_PBKDF2_ROUNDS: u32 = 10_000_000;
 /// Length of the derived key.
 const KEY_BYTES: usize = 32;
@@ -39,13 +42,13 @@ type Aes128Ctr = ctr::Ctr128BE<Aes128>;
 /// Why a keystore cannot be opened.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeystoreError {
-    /// The text is no keystore file.
+    /// The text is not a keystore file.
     #[error("it is not a version 3 keystore: {0}")]
     Format(FormatFault),
-    /// The file uses a kind or cost that is not supported.
+    /// The file uses an algorithm or a cost that is not supported.
     #[error("it cannot be opened by this program: {0}")]
     Unsupported(Unsupported),
-    /// The checksum does not match.
+    /// The MAC does not match.
     #[error("wrong password")]
     WrongPassword,
     /// The password is right, but the key is invalid.
@@ -53,10 +56,10 @@ pub enum KeystoreError {
     Damaged(Damage),
 }
 
-/// Why a text is no keystore.
+/// Why a text is not a keystore.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FormatFault {
-    /// The text is no JSON, or has other fields.
+    /// The text is not JSON, or does not have the fields of a keystore.
     #[error("{detail}")]
     Json {
         /// The decoder's explanation.
@@ -102,7 +105,7 @@ pub enum Unsupported {
         /// Passes.
         p: u32,
     },
-    /// The function in PBKDF2 is not supported.
+    /// The pseudorandom function of PBKDF2 is not supported.
     #[error("PBKDF2 with {name:?}")]
     Prf {
         /// Name of the function.
@@ -111,18 +114,18 @@ pub enum Unsupported {
     /// PBKDF2 would take too much time.
     #[error("PBKDF2 with {0} rounds is too costly")]
     CostlyPbkdf2(u32),
-    /// The derived key has another length, bytes.
+    /// The derived key, whose length in bytes is given, is too short.
     #[error("a derived key of {0} bytes; expected at least {KEY_BYTES}")]
     KeyLength(u32),
 }
 
-/// A fault of a key that the password opens.
+/// Why the secret key is invalid, although the password was right.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Damage {
-    /// The key has another length.
+    /// The secret is too long.
     #[error("the secret is longer than 32 bytes")]
     Length,
-    /// The value is no key.
+    /// The secret is not a valid secp256k1 key.
     #[error("the secret is not a valid secp256k1 key")]
     NoKey,
     /// The key belongs to another account.
@@ -181,7 +184,7 @@ enum Kdf {
     },
 }
 
-/// Hexadecimal without `0x`, which readers tolerate.
+/// Bytes that are written as hexadecimal without `0x`. The prefix is accepted when reading.
 #[derive(Clone, Debug)]
 struct HexBytes(Vec<u8>);
 
@@ -210,6 +213,7 @@ impl Keystore {
             log_n <= 20,
             "costs beyond what this program would read again"
         );
+
         let salt: [u8; 32] = random_bytes();
         let iv: [u8; 16] = random_bytes();
         let kdf = Kdf::Scrypt {
@@ -219,12 +223,14 @@ impl Keystore {
             r: SCRYPT_R,
             salt: HexBytes(salt.to_vec()),
         };
-        let derived = kdf
+        let derived_key = kdf
             .derive(password)
             .expect("our own costs are within the bounds");
+
         let mut ciphertext = account.secret().to_vec();
-        apply(&derived, &iv, &mut ciphertext);
-        let mac = mac(&derived, &ciphertext);
+        apply_cipher(&derived_key, &iv, &mut ciphertext);
+        let mac = mac(&derived_key, &ciphertext);
+
         Self {
             address: Some(hex::encode(account.address())),
             crypto: Crypto {
@@ -246,10 +252,11 @@ impl Keystore {
     /// # Errors
     /// [`KeystoreError::Format`].
     pub fn parse(text: &str) -> Result<Self, KeystoreError> {
-        let keystore: Self = serde_json::from_str(text).map_err(|e| {
-            let detail = e.to_string();
+        let keystore: Self = serde_json::from_str(text).map_err(|error| {
+            let detail = error.to_string();
             KeystoreError::Format(FormatFault::Json { detail })
         })?;
+
         if keystore.version != 3 {
             let why = FormatFault::Version(keystore.version);
             return Err(KeystoreError::Format(why));
@@ -287,19 +294,26 @@ impl Keystore {
             .as_slice()
             .try_into()
             .map_err(|_| KeystoreError::Format(FormatFault::InitVector))?;
-        let is_right =
-            |derived: &[u8; KEY_BYTES]| mac(derived, &crypto.ciphertext.0)[..] == crypto.mac.0[..];
-        let mut derived = crypto.kdf.derive(password)?;
-        if !is_right(&derived) {
-            derived = crypto.kdf.derive(&with_byte_order_mark(password))?;
+
+        let matches_mac = |derived_key: &[u8; KEY_BYTES]| {
+            mac(derived_key, &crypto.ciphertext.0)[..] == crypto.mac.0[..]
+        };
+        let mut derived_key = crypto.kdf.derive(password)?;
+        if !matches_mac(&derived_key) {
+            // The keystore may come from a release that took the byte order mark of a password file
+            // for part of the password.
+            derived_key = crypto.kdf.derive(&with_byte_order_mark(password))?;
         }
-        if !is_right(&derived) {
+        if !matches_mac(&derived_key) {
             return Err(KeystoreError::WrongPassword);
         }
-        let mut number = Zeroizing::new(crypto.ciphertext.0.clone());
-        apply(&derived, &iv, &mut number);
-        let secret = padded(&number).ok_or(KeystoreError::Damaged(Damage::Length))?;
+
+        let mut plaintext = Zeroizing::new(crypto.ciphertext.0.clone());
+        apply_cipher(&derived_key, &iv, &mut plaintext);
+        let secret = pad_secret(&plaintext).ok_or(KeystoreError::Damaged(Damage::Length))?;
         let account = Account::from_secret(&secret).ok_or(KeystoreError::Damaged(Damage::NoKey))?;
+
+        // The MAC does not cover the address, so compare the address with that of the key.
         match self.address() {
             Some(claimed) if claimed != account.address() => {
                 let found = account.address();
@@ -312,9 +326,12 @@ impl Keystore {
 }
 
 impl Kdf {
+    /// Derives the key from `password`, after checking that the parameters are valid and within the
+    /// cost limits.
     fn derive(&self, password: &str) -> Result<Zeroizing<[u8; KEY_BYTES]>, KeystoreError> {
         let unsupported = |what: Unsupported| Err(KeystoreError::Unsupported(what));
         let mut key = Zeroizing::new([0; KEY_BYTES]);
+
         match self {
             Self::Scrypt {
                 dklen,
@@ -323,61 +340,75 @@ impl Kdf {
                 r,
                 salt,
             } => {
-                check_length(*dklen)?;
-                let memory = n.saturating_mul(128).saturating_mul(u64::from(*r));
-                let work = memory.saturating_mul(u64::from(*p));
-                if memory > MAX_SCRYPT_BYTES || work > MAX_SCRYPT_WORK {
-                    let (n, r, p) = (*n, *r, *p);
-                    return unsupported(Unsupported::CostlyScrypt { n, r, p });
+                check_derived_key_length(*dklen)?;
+
+                let memory_bytes = n.saturating_mul(128).saturating_mul(u64::from(*r));
+                let work = memory_bytes.saturating_mul(u64::from(*p));
+                if memory_bytes > MAX_SCRYPT_BYTES || work > MAX_SCRYPT_WORK {
+                    return unsupported(Unsupported::CostlyScrypt {
+                        n: *n,
+                        r: *r,
+                        p: *p,
+                    });
                 }
-                let wrong = || {
-                    let (n, r, p) = (*n, *r, *p);
-                    KeystoreError::Format(FormatFault::Scrypt { n, r, p })
+
+                let invalid_params = || {
+                    KeystoreError::Format(FormatFault::Scrypt {
+                        n: *n,
+                        r: *r,
+                        p: *p,
+                    })
                 };
                 if !n.is_power_of_two() || *n < 2 {
-                    return Err(wrong());
+                    return Err(invalid_params());
                 }
                 let log_n = n.trailing_zeros() as u8;
-                let params = scrypt::Params::new(log_n, *r, *p).map_err(|_| wrong())?;
+                let params = scrypt::Params::new(log_n, *r, *p).map_err(|_| invalid_params())?;
+
                 scrypt::scrypt(password.as_bytes(), &salt.0, &params, &mut key[..])
                     .expect("32 bytes are a length that scrypt gives");
             }
             Self::Pbkdf2 {
-                c,
+                c: rounds,
                 dklen,
                 prf,
                 salt,
             } => {
-                check_length(*dklen)?;
+                check_derived_key_length(*dklen)?;
                 if prf != "hmac-sha256" {
                     let name = prf.clone();
                     return unsupported(Unsupported::Prf { name });
                 }
-                if *c > MAX_PBKDF2_ROUNDS {
-                    return unsupported(Unsupported::CostlyPbkdf2(*c));
+                if *rounds > MAX_PBKDF2_ROUNDS {
+                    return unsupported(Unsupported::CostlyPbkdf2(*rounds));
                 }
-                if *c == 0 {
+                if *rounds == 0 {
                     return Err(KeystoreError::Format(FormatFault::NoRounds));
                 }
-                pbkdf2::pbkdf2_hmac::<Sha256>(password.as_bytes(), &salt.0, *c, &mut key[..]);
+
+                pbkdf2::pbkdf2_hmac::<Sha256>(password.as_bytes(), &salt.0, *rounds, &mut key[..]);
             }
         }
         Ok(key)
     }
 }
 
-/// Returns a secret in 32 bytes. Writers that store it as a big integer drop leading zeros, or add one for the sign.
-fn padded(number: &[u8]) -> Option<Zeroizing<[u8; 32]>> {
-    let zeros = number.iter().take_while(|byte| **byte == 0).count();
-    let digits = &number[zeros..];
+/// Returns a decrypted secret as exactly 32 big-endian bytes, or `None` if it is too large.
+///
+/// Programs that store the secret as a big integer drop leading zeros, or add one for the sign.
+fn pad_secret(plaintext: &[u8]) -> Option<Zeroizing<[u8; 32]>> {
+    let leading_zeros = plaintext.iter().take_while(|byte| **byte == 0).count();
+    let digits = &plaintext[leading_zeros..];
+
     let mut secret = Zeroizing::new([0; 32]);
     let start = secret.len().checked_sub(digits.len())?;
     secret[start..].copy_from_slice(digits);
     Some(secret)
 }
 
-/// A longer derived key starts with the same bytes, and only those are used.
-fn check_length(dklen: u32) -> Result<(), KeystoreError> {
+/// Refuses a derived key that is too short. A longer key is accepted, because it starts with the
+/// same [`KEY_BYTES`] bytes, and only those bytes are used.
+fn check_derived_key_length(dklen: u32) -> Result<(), KeystoreError> {
     if dklen >= KEY_BYTES as u32 {
         return Ok(());
     }
@@ -385,14 +416,15 @@ fn check_length(dklen: u32) -> Result<(), KeystoreError> {
 }
 
 /// Encrypts or decrypts in place: in counter mode both are the same.
-fn apply(derived: &[u8; KEY_BYTES], iv: &[u8; 16], data: &mut [u8]) {
-    let (key, _) = derived.split_at(16);
+fn apply_cipher(derived_key: &[u8; KEY_BYTES], iv: &[u8; 16], data: &mut [u8]) {
+    let (key, _) = derived_key.split_at(16);
     let mut cipher = Aes128Ctr::new_from_slices(key, iv).expect("key and vector are of 16 bytes");
     cipher.apply_keystream(data);
 }
 
-fn mac(derived: &[u8; KEY_BYTES], ciphertext: &[u8]) -> [u8; 32] {
-    let mut message = Zeroizing::new(derived[16..].to_vec());
+/// Returns the Keccak-256 hash of the second half of the derived key, followed by the ciphertext.
+fn mac(derived_key: &[u8; KEY_BYTES], ciphertext: &[u8]) -> [u8; 32] {
+    let mut message = Zeroizing::new(derived_key[16..].to_vec());
     message.extend_from_slice(ciphertext);
     keccak256(&message[..]).0
 }
@@ -400,17 +432,19 @@ fn mac(derived: &[u8; KEY_BYTES], ciphertext: &[u8]) -> [u8; 32] {
 /// Returns a random UUID (RFC 9562, version 4).
 fn random_uuid() -> String {
     let mut bytes: [u8; 16] = random_bytes();
+    // Set the version (4) and the variant (binary 10).
     bytes[6] = bytes[6] & 0x0f | 0x40;
     bytes[8] = bytes[8] & 0x3f | 0x80;
+
     let hex = hex::encode(bytes);
-    let (a, b, c, d, e) = (
+    format!(
+        "{}-{}-{}-{}-{}",
         &hex[..8],
         &hex[8..12],
         &hex[12..16],
         &hex[16..20],
         &hex[20..],
-    );
-    format!("{a}-{b}-{c}-{d}-{e}")
+    )
 }
 
 #[cfg(test)]
@@ -440,7 +474,7 @@ mod tests {
         "id": "3198bc9c-6672-5ab3-d995-4942343ae5b6", "version": 3}"#;
 
     #[test]
-    fn the_vector_of_the_definition_is_opened() {
+    fn the_pbkdf2_test_vector_of_the_specification_decrypts() {
         let keystore = Keystore::parse(SPEC_PBKDF2).unwrap();
         let account = keystore.decrypt(SPEC_PASSWORD).unwrap();
         assert_eq!(hex::encode(*account.secret()), SPEC_SECRET);
@@ -497,7 +531,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_and_differs_each_time() {
+    fn encryption_round_trips_and_is_randomised() {
         let account = Account::dev(3);
         let one = Keystore::encrypt(&account, "pässword", LOG_N);
         let two = Keystore::encrypt(&account, "pässword", LOG_N);
@@ -515,7 +549,7 @@ mod tests {
     }
 
     #[test]
-    fn the_fields_are_those_of_the_definition() {
+    fn a_new_file_has_the_fields_of_the_specification() {
         let text = Keystore::encrypt(&Account::dev(0), "p", LOG_N).text();
         let value: serde_json::Value = serde_json::from_str(&text).unwrap();
         assert_eq!(value["address"], "f39fd6e51aad88f6f4ce6ab8827279cfffb92266");
@@ -536,7 +570,7 @@ mod tests {
     }
 
     #[test]
-    fn files_that_ask_for_too_much_are_refused_at_once() {
+    fn costly_or_invalid_parameters_are_refused() {
         let cases = [
             ("\"n\": 262144", "\"n\": 1099511627776", "too costly"),
             ("\"p\": 8", "\"p\": 4000000", "too costly"),
@@ -563,7 +597,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_under_another_address_is_found_out() {
+    fn an_address_that_does_not_match_the_key_is_detected() {
         let other = hex::encode(Account::dev(1).address());
         let mut keystore = Keystore::encrypt(&Account::dev(0), "p", LOG_N);
         keystore.address = Some(other);
@@ -591,7 +625,7 @@ mod tests {
             let crypto = &mut keystore.crypto;
             let derived = crypto.kdf.derive("p").unwrap();
             crypto.ciphertext.0 = stored;
-            apply(
+            apply_cipher(
                 &derived,
                 crypto.cipherparams.iv.0[..].try_into().unwrap(),
                 &mut crypto.ciphertext.0,

@@ -1,4 +1,4 @@
-//! `axolotl wallet`: accounts of this user, each a keystore file under a name.
+//! `axolotl wallet`: manages the user's accounts, each of which is a named keystore file.
 
 pub mod keystore;
 pub mod store;
@@ -28,8 +28,8 @@ use super::{
     table,
 };
 
-/// Highest number of an account of a mnemonic: the next bit marks hardened keys (BIP-32).
-const MAX_INDEX: i64 = (1 << 31) - 1;
+/// The highest account index in a mnemonic. Bit 31 of an index marks a hardened key (BIP-32).
+const MAX_ACCOUNT_INDEX: i64 = (1 << 31) - 1;
 
 /// Arguments of `axolotl wallet`.
 #[derive(Args, Clone, Debug)]
@@ -100,7 +100,7 @@ pub struct ImportArgs {
         long,
         default_value_t = 0,
         value_name = "N",
-        value_parser = clap::value_parser!(u32).range(..=MAX_INDEX),
+        value_parser = clap::value_parser!(u32).range(..=MAX_ACCOUNT_INDEX),
         requires = "mnemonic_file"
     )]
     index: u32,
@@ -168,7 +168,8 @@ fn create(args: &CreateArgs) -> anyhow::Result<()> {
     let wallet = Wallet::new(args.wallet.wallet.as_deref())?;
     wallet.check_free(&args.name)?;
     let password = args.password.new_password(&args.name)?;
-    store(
+
+    save_account(
         &wallet,
         &args.name,
         &Account::random(),
@@ -180,45 +181,47 @@ fn create(args: &CreateArgs) -> anyhow::Result<()> {
 fn import(args: &ImportArgs) -> anyhow::Result<()> {
     let wallet = Wallet::new(args.wallet.wallet.as_deref())?;
     wallet.check_free(&args.name)?;
-    let stdin = Some(Path::new("-"));
+
     let from = &args.from;
-    if args.password.uses_stdin()
-        && [&from.key_file, &from.mnemonic_file]
-            .iter()
-            .any(|file| file.as_deref() == stdin)
-    {
+    let is_secret_on_stdin = [&from.key_file, &from.mnemonic_file]
+        .iter()
+        .any(|file| file.as_deref() == Some(Path::new("-")));
+    if args.password.uses_stdin() && is_secret_on_stdin {
         return Err(
             Usage("standard input can hold the key or the password, not both".into()).into(),
         );
     }
+
     let (account, password) = if let Some(path) = &from.key_file {
-        (
-            from_key_file(path)?,
-            args.password.new_password(&args.name)?,
-        )
+        let account = from_key_file(path)?;
+        (account, args.password.new_password(&args.name)?)
     } else if let Some(path) = &from.mnemonic_file {
-        (
-            from_mnemonic(path, args.index)?,
-            args.password.new_password(&args.name)?,
-        )
+        let account = from_mnemonic(path, args.index)?;
+        (account, args.password.new_password(&args.name)?)
     } else if let Some(path) = &from.keystore {
         from_keystore(path, args)?
     } else {
         bail!("nothing to import from");
     };
+
     if let Some(name) = wallet.name_of(account.address()) {
         bail!("{} is in the wallet already, as {name}", account.address());
     }
-    store(&wallet, &args.name, &account, &password, &args.output)
+    save_account(&wallet, &args.name, &account, &password, &args.output)
 }
 
 fn from_key_file(path: &Path) -> anyhow::Result<Account> {
     let text = secret_text(path)?;
-    let digits = text.trim();
+    let trimmed = text.trim();
+    let digits = trimmed.strip_prefix("0x").unwrap_or(trimmed);
+
     let mut secret = Zeroizing::new([0; 32]);
-    let read = hex::decode_to_slice(digits.strip_prefix("0x").unwrap_or(digits), &mut secret[..]);
-    let account = read.ok().and_then(|()| Account::from_secret(&secret));
-    // The text itself is never shown: it may be almost a key.
+    let decode_result = hex::decode_to_slice(digits, &mut secret[..]);
+    let account = decode_result
+        .ok()
+        .and_then(|()| Account::from_secret(&secret));
+
+    // Never quote the file in the error: its text may be a real key with a small mistake.
     account.with_context(|| {
         format!(
             "{} holds no secret key: expected 64 hexadecimal digits",
@@ -234,7 +237,8 @@ fn from_mnemonic(path: &Path, index: u32) -> anyhow::Result<Account> {
         .phrase(words.as_str())
         .index(index)
         .and_then(|builder| builder.build());
-    // The library's error may repeat words of it.
+
+    // Discard the library's error, which may quote parts of the mnemonic.
     let signer = signer.map_err(|_| {
         anyhow::anyhow!(
             "{} holds no mnemonic: expected 12 to 24 English words of BIP-39 with a valid checksum",
@@ -244,26 +248,28 @@ fn from_mnemonic(path: &Path, index: u32) -> anyhow::Result<Account> {
     Ok(Account::from(signer))
 }
 
-/// Returns the account of a keystore file, and the password for storing it here.
+/// Returns the account in a keystore file, and the password with which to store it in the wallet.
 fn from_keystore(path: &Path, args: &ImportArgs) -> anyhow::Result<(Account, Password)> {
     let keystore = store::read_keystore(path).with_context(|| path.display().to_string())?;
     let open = |password: &Password| {
-        let turning = output::spinner("opening the keystore");
+        let spinner = output::spinner("opening the keystore");
         let account = keystore
             .decrypt(password)
             .with_context(|| path.display().to_string());
-        turning.finish_and_clear();
+        spinner.finish_and_clear();
         account
     };
+
     match &args.keystore_password_file {
         Some(file) => {
-            let old = PasswordArgs {
+            let old_password_args = PasswordArgs {
                 password_file: Some(file.clone()),
                 password_fd: None,
             };
-            let account = open(&old.existing(&args.name)?)?;
+            let account = open(&old_password_args.existing(&args.name)?)?;
             Ok((account, args.password.new_password(&args.name)?))
         }
+        // The password of the imported keystore also becomes the password in the wallet.
         None => {
             let password = args.password.existing(&path.display().to_string())?;
             let account = open(&password)?;
@@ -277,17 +283,20 @@ fn from_keystore(path: &Path, args: &ImportArgs) -> anyhow::Result<(Account, Pas
     }
 }
 
-fn store(
+/// Encrypts the account's key, adds it to the wallet under `name`, and prints the result.
+fn save_account(
     wallet: &Wallet,
     name: &str,
     account: &Account,
     password: &Password,
     output: &OutputArgs,
 ) -> anyhow::Result<()> {
-    let turning = output::spinner("encrypting the key");
+    let spinner = output::spinner("encrypting the key");
     let keystore = Keystore::encrypt(account, password, keystore::SCRYPT_LOG_N);
-    turning.finish_and_clear();
+    spinner.finish_and_clear();
+
     let path = wallet.add(name, &keystore)?;
+
     if output.json {
         return output::print_json(&account_json(name, Some(account.address()), &path));
     }
@@ -317,6 +326,7 @@ fn list(args: &ListArgs) -> anyhow::Result<()> {
             path.display()
         ));
     }
+
     if args.output.json {
         let accounts: Vec<_> = listing
             .entries
@@ -325,6 +335,7 @@ fn list(args: &ListArgs) -> anyhow::Result<()> {
             .collect();
         return output::print_json(&json!({ "wallet": wallet.dir(), "accounts": accounts }));
     }
+
     if listing.entries.is_empty() {
         output::note(&format!(
             "The wallet {} is empty; create an account with `axolotl wallet create NAME`.",
@@ -332,12 +343,15 @@ fn list(args: &ListArgs) -> anyhow::Result<()> {
         ));
         return Ok(());
     }
+
     let rows: Vec<_> = listing
         .entries
         .iter()
         .map(|entry| {
-            let address = entry.keystore.address();
-            let address = address.map_or("not in the file".to_owned(), |a| a.to_string());
+            let address = match entry.keystore.address() {
+                Some(address) => address.to_string(),
+                None => "not in the file".to_owned(),
+            };
             [table::plain(entry.name.clone()), (address, Colour::Plain)]
         })
         .collect();
@@ -348,18 +362,20 @@ fn export(args: &ExportArgs) -> anyhow::Result<()> {
     let wallet = Wallet::new(args.wallet.wallet.as_deref())?;
     let entry = wallet.find(&args.account)?;
     let account = unlock(&entry, &args.password)?;
+
     if args.private_key {
         let secret = B256::from(*account.secret());
-        let text = Zeroizing::new(secret.to_string());
-        return match args.output.json {
-            true => output::print_json(&json!({
+        let secret_hex = Zeroizing::new(secret.to_string());
+        if args.output.json {
+            return output::print_json(&json!({
                 "name": entry.name,
                 "address": account.address().to_string(),
-                "private_key": text.as_str(),
-            })),
-            false => output::print(&format!("{}\n", text.as_str())),
-        };
+                "private_key": secret_hex.as_str(),
+            }));
+        }
+        return output::print(&format!("{}\n", secret_hex.as_str()));
     }
+
     match &args.out {
         None => output::print(&entry.keystore.text()),
         Some(path) => {
@@ -373,15 +389,17 @@ fn export(args: &ExportArgs) -> anyhow::Result<()> {
     }
 }
 
-/// Asks for the password of an account and opens it.
+/// Obtains the password of a wallet entry, and decrypts the account.
 ///
 /// # Errors
 /// When the password cannot be read or is wrong.
 pub fn unlock(entry: &Entry, password: &PasswordArgs) -> anyhow::Result<Account> {
     let password = password.existing(&entry.name)?;
-    let turning = output::spinner("opening the keystore");
+
+    let spinner = output::spinner("opening the keystore");
     let account = entry.keystore.decrypt(&password);
-    turning.finish_and_clear();
+    spinner.finish_and_clear();
+
     account.with_context(|| format!("account {} ({})", entry.name, entry.path.display()))
 }
 

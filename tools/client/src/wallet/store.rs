@@ -1,7 +1,7 @@
 //! The wallet: a directory of keystore files, which `geth --keystore` can read as well.
 //!
-//! `NAME.json` is the account NAME; files that geth wrote (`UTC--…`) keep their full names. The directory has
-//! mode 0700, its files 0600.
+//! The file `NAME.json` holds the account NAME. The account in a file that geth wrote (`UTC--…`)
+//! has the whole file name as its name. The directory has mode 0700, and its files have mode 0600.
 
 use std::{
     fs,
@@ -20,8 +20,8 @@ use crate::output::{self, Usage};
 
 /// Longest name of an account.
 const MAX_NAME_CHARS: usize = 64;
-/// Permission bits for other users.
-const OTHERS: u32 = 0o077;
+/// The permission bits that give access to users other than the owner.
+const GROUP_AND_OTHERS_BITS: u32 = 0o077;
 
 /// The directory of a wallet.
 #[derive(Clone, Debug)]
@@ -43,14 +43,14 @@ pub struct Entry {
 /// Content of the directory.
 #[derive(Clone, Debug, Default)]
 pub struct Listing {
-    /// Accounts by name.
+    /// The accounts, sorted by name.
     pub entries: Vec<Entry>,
-    /// Files that are no keystores, with the reason.
+    /// The files that could not be read as keystores, each with the reason.
     pub damaged: Vec<(PathBuf, String)>,
 }
 
 impl Wallet {
-    /// Returns the wallet in `dir`; without one, that of the user.
+    /// Returns the wallet in `dir`, or by default in `~/.axolotl/wallet`.
     ///
     /// # Errors
     /// When no directory is named and the user has no home.
@@ -76,22 +76,24 @@ impl Wallet {
         &self.dir
     }
 
-    /// Adds a keystore under a name that is free.
+    /// Adds a keystore under an unused name, and returns the path of the new file.
     ///
     /// # Errors
     /// When the name is invalid or taken, or the file cannot be written.
     pub fn add(&self, name: &str, keystore: &Keystore) -> anyhow::Result<PathBuf> {
         check_name(name)?;
         create_private_dir(&self.dir)?;
-        self.warn_about(&self.dir);
+        self.warn_if_not_private(&self.dir);
+
+        // Reserve the name with an empty file first, so that only one of two concurrent callers
+        // gets the name.
         let path = self.dir.join(format!("{name}.json"));
-        // The name is reserved before the file is written, so that of two callers only one gets it.
-        let taken = fs::OpenOptions::new()
+        let reservation = fs::OpenOptions::new()
             .write(true)
             .create_new(true)
             .mode(0o600)
             .open(&path);
-        match taken {
+        match reservation {
             Ok(_) => {}
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => bail!(
                 "{} already exists: choose another name, or move the file away",
@@ -101,7 +103,9 @@ impl Wallet {
                 return Err(error).with_context(|| format!("cannot create {}", path.display()));
             }
         }
+
         if let Err(error) = write_atomic(&path, keystore.text().as_bytes()) {
+            // Release the reserved name.
             let _ = remove_if_there(&path);
             return Err(error.into());
         }
@@ -135,6 +139,7 @@ impl Wallet {
                 files.with_context(|| format!("cannot read the wallet {}", self.dir.display()))?
             }
         };
+
         for file in files {
             let path = file?.path();
             let file_name = path.file_name().unwrap_or_default().to_string_lossy();
@@ -143,6 +148,7 @@ impl Wallet {
                 None if file_name.starts_with("UTC--") => file_name.into_owned(),
                 None => continue,
             };
+
             match read_keystore(&path) {
                 Ok(keystore) => listing.entries.push(Entry {
                     name,
@@ -152,7 +158,8 @@ impl Wallet {
                 Err(error) => listing.damaged.push((path, format!("{error:#}"))),
             }
         }
-        listing.entries.sort_by(|one, two| one.name.cmp(&two.name));
+
+        listing.entries.sort_by(|a, b| a.name.cmp(&b.name));
         listing.damaged.sort();
         Ok(listing)
     }
@@ -161,54 +168,63 @@ impl Wallet {
     ///
     /// # Errors
     /// When the wallet has no such account; the message says what to do.
-    pub fn find(&self, who: &str) -> anyhow::Result<Entry> {
+    pub fn find(&self, account: &str) -> anyhow::Result<Entry> {
         let listing = self.list()?;
-        let address: Option<Address> = match who.strip_prefix("0x") {
-            Some(_) => Some(read_address(who)?),
-            None => None,
+        let address = if account.starts_with("0x") {
+            Some(read_address(account)?)
+        } else {
+            None
         };
+
         let entry = listing.entries.iter().find(|entry| match address {
             Some(address) => entry.keystore.address() == Some(address),
-            None => entry.name == who,
+            None => entry.name == account,
         });
         if let Some(entry) = entry {
-            self.warn_about(&entry.path);
+            self.warn_if_not_private(&entry.path);
             return Ok(entry.clone());
         }
-        let damaged = |(path, _): &&(PathBuf, String)| {
+
+        let damaged_file = listing.damaged.iter().find(|(path, _)| {
             path.file_stem()
-                .is_some_and(|stem| stem.to_string_lossy() == who)
-        };
-        if let Some((path, why)) = listing.damaged.iter().find(damaged) {
+                .is_some_and(|stem| stem.to_string_lossy() == account)
+        });
+        if let Some((path, why)) = damaged_file {
             bail!("{} cannot be used: {why}", path.display());
         }
+
         let dir = self.dir.display();
-        let known: Vec<&str> = listing
+        let known_names: Vec<&str> = listing
             .entries
             .iter()
             .map(|entry| entry.name.as_str())
             .collect();
-        let what = match known.as_slice() {
+        let hint = match known_names.as_slice() {
             [] => "it is empty; add an existing account with `axolotl wallet import`, or a new one with `axolotl wallet create NAME`"
                 .to_owned(),
-            known => format!("it holds {}", known.join(", ")),
+            names => format!("it holds {}", names.join(", ")),
         };
-        Err(anyhow!("the wallet {dir} holds no key of {who}: {what}"))
+        Err(anyhow!(
+            "the wallet {dir} holds no key of {account}: {hint}"
+        ))
     }
 
-    /// Returns the address for an address or a name.
+    /// Returns the address of `account`, which is either an address or a name in the wallet.
     ///
     /// # Errors
-    /// When the text is neither.
-    pub fn resolve(&self, who: &str) -> anyhow::Result<Address> {
-        if who.starts_with("0x") {
-            return Ok(read_address(who)?);
+    /// When `account` is neither.
+    pub fn resolve(&self, account: &str) -> anyhow::Result<Address> {
+        if account.starts_with("0x") {
+            return Ok(read_address(account)?);
         }
-        let looks_like_one = who.len() == 40 && who.bytes().all(|byte| byte.is_ascii_hexdigit());
-        if looks_like_one {
-            return Err(Usage(format!("{who:?}: an address begins with 0x")).into());
+
+        let is_address_without_prefix =
+            account.len() == 40 && account.bytes().all(|byte| byte.is_ascii_hexdigit());
+        if is_address_without_prefix {
+            return Err(Usage(format!("{account:?}: an address begins with 0x")).into());
         }
-        let entry = self.find(who)?;
+
+        let entry = self.find(account)?;
         entry.keystore.address().with_context(|| {
             format!(
                 "{} names no address: write the address itself, or import the file again",
@@ -220,18 +236,23 @@ impl Wallet {
     /// Returns the name under which the wallet knows an address.
     pub fn name_of(&self, address: Address) -> Option<String> {
         let listing = self.list().ok()?;
-        let entry = listing
+        listing
             .entries
             .into_iter()
-            .find(|entry| entry.keystore.address() == Some(address));
-        entry.map(|entry| entry.name)
+            .find(|entry| entry.keystore.address() == Some(address))
+            .map(|entry| entry.name)
     }
 
-    fn warn_about(&self, path: &Path) {
-        let Ok(meta) = fs::metadata(path) else { return };
-        let mode = meta.permissions().mode() & 0o777;
-        if mode & OTHERS != 0 {
-            let wanted = if meta.is_dir() { 700 } else { 600 };
+    /// Prints a warning if users other than the owner have access to `path`.
+    fn warn_if_not_private(&self, path: &Path) {
+        let Ok(metadata) = fs::metadata(path) else {
+            return;
+        };
+
+        let mode = metadata.permissions().mode() & 0o777;
+        if mode & GROUP_AND_OTHERS_BITS != 0 {
+            // The argument for `chmod`, which is printed with these decimal digits.
+            let wanted = if metadata.is_dir() { 700 } else { 600 };
             output::note(&format!(
                 "warning: {path} has mode {mode:o}, so others may read it; run: chmod {wanted} {path}",
                 path = path.display()
@@ -243,7 +264,7 @@ impl Wallet {
 /// Reads a keystore file.
 ///
 /// # Errors
-/// When the file cannot be read or is no keystore.
+/// When the file cannot be read or is not a keystore.
 pub fn read_keystore(path: &Path) -> anyhow::Result<Keystore> {
     let text = crate::read_file(path, MAX_KEYSTORE_BYTES)?;
     ensure!(
@@ -253,7 +274,7 @@ pub fn read_keystore(path: &Path) -> anyhow::Result<Keystore> {
     Ok(Keystore::parse(&text)?)
 }
 
-/// Writes a new file; never replaces one. An incomplete file is removed again.
+/// Writes a new file, and never replaces an existing one. Removes the file if the write fails.
 ///
 /// # Errors
 /// When the file exists already or cannot be written.
@@ -270,39 +291,42 @@ pub fn create_exclusive(path: &Path, bytes: &[u8], mode: u32) -> anyhow::Result<
         ),
         _ => anyhow!("cannot write {}: {error}", path.display()),
     })?;
+
     let written = file.write_all(bytes).and_then(|()| file.sync_all());
     if written.is_err() {
-        // The error that counts is reported below.
+        // Ignore a failure to remove the file: the write error is the one to report.
         let _ = fs::remove_file(path);
     }
     written.with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// Reads an address; one in mixed case must have the right check sum (EIP-55).
+/// Parses an address. An address in mixed case must have a valid checksum (EIP-55).
 ///
 /// # Errors
-/// When the text is no address.
+/// When the text is not an address.
 pub fn read_address(text: &str) -> Result<Address, Usage> {
-    let wrong = |why: &str| Usage(format!("{text:?} is not a valid address: {why}"));
+    let invalid = |why: &str| Usage(format!("{text:?} is not a valid address: {why}"));
     match typed_address(text) {
         Ok(address) => Ok(Address::from(address.0)),
-        Err(AddressFault::Form) => Err(wrong("expected 0x and 40 hexadecimal digits")),
-        Err(AddressFault::Checksum) => Err(wrong(
+        Err(AddressFault::Form) => Err(invalid("expected 0x and 40 hexadecimal digits")),
+        Err(AddressFault::Checksum) => Err(invalid(
             "its mixed-case checksum (EIP-55) is invalid; check for a typo",
         )),
     }
 }
 
 fn check_name(name: &str) -> Result<(), Usage> {
-    let fits = (1..=MAX_NAME_CHARS).contains(&name.len())
-        && name.starts_with(|c: char| c.is_ascii_alphanumeric())
-        && !name.starts_with("0x")
-        && name
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
-    if fits {
+    let has_valid_length = (1..=MAX_NAME_CHARS).contains(&name.len());
+    // A name that starts with `0x` would be taken for an address.
+    let has_valid_start =
+        name.starts_with(|c: char| c.is_ascii_alphanumeric()) && !name.starts_with("0x");
+    let has_valid_characters = name
+        .bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+    if has_valid_length && has_valid_start && has_valid_characters {
         return Ok(());
     }
+
     Err(Usage(format!(
         "{name:?} is not a valid account name: expected 1 to {MAX_NAME_CHARS} letters, digits, '-', '_' \
          and '.', beginning with a letter or digit but not with 0x"
@@ -336,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_given_once() {
+    fn a_name_that_is_taken_is_refused() {
         let (_dir, wallet) = wallet();
         let keystore = Keystore::encrypt(&Account::dev(0), "p", 4);
         let path = wallet.add("alice", &keystore).unwrap();
@@ -382,7 +406,7 @@ mod tests {
     }
 
     #[test]
-    fn files_of_geth_are_taken_and_others_named() {
+    fn files_of_geth_are_listed_and_damaged_files_reported() {
         let (_dir, wallet) = wallet();
         create_private_dir(wallet.dir()).unwrap();
         let keystore = Keystore::encrypt(&Account::dev(2), "p", 4);

@@ -1,7 +1,9 @@
 //! The accounts of the old chain: checked against its roots, and written to the template.
 //!
-//! A trie takes its leaves in the order of their hashed keys, so they are sorted on disk twice: slots within the account
-//! that they were read with, whose address may come after them, and then accounts with their storage roots.
+//! Computing a trie's root needs its leaves in the order of their hashed keys, so the state is
+//! sorted on disk twice. The first sort orders the slots within each account. It identifies an
+//! account by its position in the input, because the address may come after the slots. The second
+//! sort orders the accounts, which by then have their storage roots.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -38,13 +40,17 @@ use super::{
     translate::Client,
 };
 
-/// What a record is; after the number of its account.
-const ACCOUNT: u8 = 0;
-const SLOT: u8 = 1;
-const KIND: usize = size_of::<u64>();
-/// Most names of dropped fields that are reported.
-const MAX_DROPPED: usize = 16;
-/// Bits of a balance where their sum would overflow, as with the faucet of `geth --dev`. No dump has 2^32 accounts.
+/// The kinds of record in the first sort. A record's key is the position of its account in the
+/// input, then its kind, and for a slot the slot's hash. An account thus sorts before its slots.
+const ACCOUNT_RECORD: u8 = 0;
+const SLOT_RECORD: u8 = 1;
+/// The offset of the kind in a record's key.
+const KIND_OFFSET: usize = size_of::<u64>();
+
+/// The most names of dropped account fields that are reported.
+const MAX_DROPPED_FIELDS: usize = 16;
+/// If the sum of all balances overflows, as with the faucet of `geth --dev`, each balance is capped
+/// at 2 to this power. The sum then fits in 256 bits, because no dump has 2^32 accounts.
 const CAPPED_BALANCE_BITS: usize = 224;
 const PREIMAGES: &str = "dump a node that had --cache.preimages since `geth init`";
 
@@ -143,14 +149,15 @@ pub(super) struct OldAccount {
     pub(super) address: Address,
     pub(super) nonce: u64,
     pub(super) balance: U256,
-    /// As the dump states it.
+    /// The storage root that the dump states, if any.
     pub(super) storage_root: Option<B256>,
     pub(super) code: Bytes,
 }
 
 impl OldAccount {
     fn encode(&self) -> Vec<u8> {
-        let (nonce, balance) = (self.nonce.to_be_bytes(), B256::from(self.balance));
+        let nonce = self.nonce.to_be_bytes();
+        let balance = B256::from(self.balance);
         let root = self.storage_root.unwrap_or_default();
         [
             self.address.as_slice(),
@@ -173,7 +180,7 @@ impl OldAccount {
     }
 }
 
-/// A part of a state.
+/// An account or a storage slot of the old state.
 pub(super) enum Entry {
     Account(OldAccount),
     Slot(Address, B256, U256),
@@ -193,17 +200,17 @@ impl Entry {
     }
 }
 
-/// Takes accounts in any order, each after its slots.
+/// Collects the accounts on disk. They may be added in any order, each one after its slots.
 pub(super) struct Accounts {
     records: Sorter,
     scratch: PathBuf,
-    accounts: u64,
-    slots: u64,
-    /// Names of fields that no account of a template has.
-    dropped: BTreeSet<String>,
-    /// Sum of the balances; `None` when it overflows.
-    supply: Option<U256>,
-    /// An account whose nonce has no `0x`, and would be another one in hexadecimal.
+    account_count: u64,
+    slot_count: u64,
+    /// The names of account fields that a template has no counterpart for.
+    dropped_fields: BTreeSet<String>,
+    /// The sum of the balances, or `None` if it overflows.
+    total_supply: Option<U256>,
+    /// An account whose nonce has no `0x`, and would have another value if read as hexadecimal.
     pub(super) decimal_nonce: Option<Address>,
     /// Addresses with fewer than 40 digits, as they were written.
     short_addresses: Vec<String>,
@@ -215,10 +222,10 @@ impl Accounts {
         Self {
             records: Sorter::new(scratch),
             scratch: scratch.to_owned(),
-            accounts: 0,
-            slots: 0,
-            dropped: BTreeSet::new(),
-            supply: Some(U256::ZERO),
+            account_count: 0,
+            slot_count: 0,
+            dropped_fields: BTreeSet::new(),
+            total_supply: Some(U256::ZERO),
             decimal_nonce: None,
             short_addresses: Vec::new(),
             contracts: AffectedContracts::default(),
@@ -235,10 +242,10 @@ impl Accounts {
         if value.is_zero() {
             return Ok(());
         }
-        self.slots += 1;
+        self.slot_count += 1;
         let key = [
-            &self.accounts.to_be_bytes()[..],
-            &[SLOT],
+            &self.account_count.to_be_bytes()[..],
+            &[SLOT_RECORD],
             keccak256(slot).as_slice(),
         ]
         .concat();
@@ -246,16 +253,18 @@ impl Accounts {
     }
 
     pub(super) fn add(&mut self, account: &OldAccount) -> Result<(), StateFault> {
-        let key = [&self.accounts.to_be_bytes()[..], &[ACCOUNT]].concat();
-        self.accounts += 1;
+        let key = [&self.account_count.to_be_bytes()[..], &[ACCOUNT_RECORD]].concat();
+        self.account_count += 1;
         self.contracts.inspect(account.address, &account.code);
-        self.supply = self.supply.and_then(|sum| sum.checked_add(account.balance));
+        self.total_supply = self
+            .total_supply
+            .and_then(|sum| sum.checked_add(account.balance));
         Ok(self.records.push(&key, &account.encode())?)
     }
 
     pub(super) fn note_dropped(&mut self, field: String) {
-        if self.dropped.len() < MAX_DROPPED {
-            self.dropped.insert(field);
+        if self.dropped_fields.len() < MAX_DROPPED_FIELDS {
+            self.dropped_fields.insert(field);
         }
     }
 
@@ -270,34 +279,37 @@ impl Accounts {
         self,
         mut visit: impl FnMut(Entry) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
-        let (mut records, mut address) = (self.records.sorted()?, Address::ZERO);
+        let mut records = self.records.sorted()?;
+        let mut address = Address::ZERO;
         while let Some((key, record)) = records.next()? {
-            visit(if key[KIND] == ACCOUNT {
+            let entry = if key[KIND_OFFSET] == ACCOUNT_RECORD {
                 let account = OldAccount::decode(&record);
                 address = account.address;
                 Entry::Account(account)
             } else {
                 let (slot, value) = record.split_at(32);
                 Entry::Slot(address, B256::from_slice(slot), U256::from_be_slice(value))
-            })?;
+            };
+            visit(entry)?;
         }
         Ok(())
     }
 
-    /// Writes the accounts, and checks them against the `stated` root and that of the old head. Allow lists in the state
-    /// replace those in `lists`.
-    /// Returns the standard contracts that are wanted and have no account yet, and what the system accounts of an Axolotl
-    /// chain hold.
+    /// Writes the accounts, and checks their state root against `stated_root` and against the root
+    /// of the old head. Allow lists that are found in the state replace those in `lists`.
+    ///
+    /// Returns the requested standard contracts that have no account yet, and the contents of the
+    /// system accounts if the old chain is an Axolotl chain.
     pub(super) fn write(
         self,
         writer: &mut TemplateWriter<'_>,
-        stated: Option<B256>,
+        stated_root: Option<B256>,
         mut lists: Option<&mut AllowLists>,
         options: &Options,
         report: &mut Report,
         progress: &ProgressBar,
     ) -> Result<(Vec<StandardContract>, SystemAccounts), StateFault> {
-        for field in &self.dropped {
+        for field in &self.dropped_fields {
             report.unsupported(&format!("alloc.*.{field}"), Reason::AccountField);
         }
         for field in self.short_addresses {
@@ -308,25 +320,31 @@ impl Accounts {
             }
             report.differs(&format!("alloc.{field}"), Reason::ShortAddress);
         }
-        begin(progress, "writing", self.accounts + self.slots);
-        let mut missing = options.standard_contracts.contracts().to_vec();
-        let (mut records, mut by_key) = (self.records.sorted()?, Sorter::new(&self.scratch));
+
+        begin(progress, "writing", self.account_count + self.slot_count);
+        let mut missing_contracts = options.standard_contracts.contracts().to_vec();
+        let mut records = self.records.sorted()?;
+        let mut accounts_by_hash = Sorter::new(&self.scratch);
+        // The EIP-2935 contract, which stores the hashes of recent blocks.
         let history = history_account();
-        let mut last_hashes = options.ancestry.as_ref().map(Ancestry::history_slots);
-        let is_own = report.client == Some(Client::Axolotl);
-        let mut system = SystemAccounts::default();
-        let mut missing_rules = options.account_rules;
-        let is_slot = |(key, _): &(Vec<u8>, Vec<u8>)| key[KIND] == SLOT;
-        let mut next = records.next()?;
-        while let Some((_, record)) = next {
+        let mut unwritten_block_hashes = options.ancestry.as_ref().map(Ancestry::history_slots);
+        let is_axolotl_chain = report.client == Some(Client::Axolotl);
+        let mut system_accounts = SystemAccounts::default();
+        let mut missing_rules_contract = options.account_rules;
+
+        let is_slot = |(key, _): &(Vec<u8>, Vec<u8>)| key[KIND_OFFSET] == SLOT_RECORD;
+        let mut next_record = records.next()?;
+        while let Some((_, record)) = next_record {
             let old = OldAccount::decode(&record);
             let address = old.address;
-            next = records.next()?;
-            let has_storage = next.as_ref().is_some_and(is_slot);
-            let contract = missing
+            next_record = records.next()?;
+            let has_storage = next_record.as_ref().is_some_and(is_slot);
+
+            // Choose the nonce and code that the account has on the new chain.
+            let standard_contract = missing_contracts
                 .extract_if(.., |contract| contract.address == address)
                 .next();
-            let (nonce, code) = match contract {
+            let (nonce, code) = match standard_contract {
                 _ if address == history.address => (history.account.nonce, history.code.clone()),
                 Some(contract) if old.code.is_empty() => (old.nonce.max(1), contract.code()),
                 _ if has_storage && old.nonce == 0 && old.code.is_empty() => {
@@ -335,61 +353,76 @@ impl Accounts {
                 }
                 _ => (old.nonce, old.code.clone()),
             };
-            system.has_roles |= address == PERMISSIONS_ADDRESS;
-            missing_rules.take_if(|contract| *contract == address && !code.is_empty());
-            let is_schedule = is_own && address == FORKS_ADDRESS;
-            let seeded = last_hashes
+
+            system_accounts.has_roles |= address == PERMISSIONS_ADDRESS;
+            missing_rules_contract.take_if(|contract| *contract == address && !code.is_empty());
+            let is_fork_schedule = is_axolotl_chain && address == FORKS_ADDRESS;
+
+            // The hashes of the last old blocks replace the matching slots of the history contract.
+            // For every other account, this map is empty.
+            let block_hash_slots = unwritten_block_hashes
                 .take_if(|_| address == history.address)
                 .unwrap_or_default();
-            // Where heights restart, old block hashes only preserve the state root: each is overwritten before a contract
-            // can ask for it.
-            let keeps_storage = is_own || options.ancestry.is_some() || address != history.address;
+
+            // If the heights restart, the old block hashes would only serve to preserve the state
+            // root: each hash is overwritten before a contract can ask for it.
+            let keeps_storage =
+                is_axolotl_chain || options.ancestry.is_some() || address != history.address;
             if has_storage && !keeps_storage {
                 report.differs(&format!("alloc.{address}"), Reason::BlockHashes);
             }
-            let balance = match self.supply {
+
+            let balance = match self.total_supply {
                 Some(_) => old.balance,
                 None => old.balance.min(U256::ONE << CAPPED_BALANCE_BITS),
             };
             if balance != old.balance {
                 report.differs(&format!("alloc.{address}"), Reason::Supply);
             }
-            if is_schedule {
+
+            if is_fork_schedule {
                 report.differs(&format!("alloc.{address}"), Reason::Schedules);
             } else {
                 writer.begin_account(&address, balance, nonce, &code)?;
             }
-            let mut list = lists
+
+            // Every slot counts towards the old storage root, even if the template omits it.
+            let mut allow_list = lists
                 .as_deref_mut()
-                .and_then(|lists| lists.in_state(&address));
-            let (mut storage, mut last) = (StorageRoot::default(), None);
-            while let Some((key, record)) = next.take_if(|record| is_slot(record)) {
-                let (slot, value) = (
-                    B256::from_slice(&record[..32]),
-                    U256::from_be_slice(&record[32..]),
-                );
-                if last.replace(slot) == Some(slot) {
+                .and_then(|lists| lists.reset_for_account(&address));
+            let mut storage = StorageRoot::default();
+            let mut previous_slot = None;
+            while let Some((key, record)) = next_record.take_if(|record| is_slot(record)) {
+                let slot = B256::from_slice(&record[..32]);
+                let value = U256::from_be_slice(&record[32..]);
+                if previous_slot.replace(slot) == Some(slot) {
                     return Err(StateFault::SlotTwice(address, slot));
                 }
-                storage.push(B256::from_slice(&key[KIND + 1..]), value);
-                if is_schedule {
-                    system.add_schedule_slot(slot, value);
-                } else if keeps_storage && !seeded.contains_key(&U256::from_be_bytes(slot.0)) {
+                storage.push(B256::from_slice(&key[KIND_OFFSET + 1..]), value);
+
+                if is_fork_schedule {
+                    system_accounts.add_schedule_slot(slot, value);
+                } else if keeps_storage
+                    && !block_hash_slots.contains_key(&U256::from_be_bytes(slot.0))
+                {
                     writer.slot(slot.into(), value)?;
                 }
-                if list
-                    .as_mut()
-                    .is_some_and(|list| !list.add_slot(slot, value))
+                if let Some(list) = allow_list.as_mut()
+                    && !list.add_slot(slot, value)
                 {
                     return Err(StateFault::LongList(address));
                 }
+
                 progress.inc(1);
-                next = records.next()?;
+                next_record = records.next()?;
             }
-            if !is_schedule {
-                writer.slots(seeded)?;
+            if !is_fork_schedule {
+                writer.slots(block_hash_slots)?;
                 writer.end_account()?;
             }
+
+            // The roots are checked against the account as it was on the old chain, without the
+            // changes above.
             let account = Account {
                 nonce: old.nonce,
                 balance: old.balance,
@@ -402,61 +435,68 @@ impl Accounts {
             {
                 return Err(StateFault::Storage(address));
             }
-            by_key.push(
+            accounts_by_hash.push(
                 keccak256(address).as_slice(),
                 &[address.as_slice(), &account.encode()].concat(),
             )?;
+
             report.state.contracts += u64::from(account.has_code());
             progress.inc(1);
         }
         drop(records);
-        if let Some(seeded) = last_hashes {
+
+        // If the old state has no history contract, add one to hold the last block hashes.
+        if let Some(block_hash_slots) = unwritten_block_hashes {
             writer.begin_account(
                 &history.address,
                 U256::ZERO,
                 history.account.nonce,
                 &history.code,
             )?;
-            writer.slots(seeded)?;
+            writer.slots(block_hash_slots)?;
             writer.end_account()?;
         }
 
-        begin(progress, "computing the state root", self.accounts);
-        let (accounts, found) = (self.accounts, state_root(by_key.sorted()?, progress)?);
-        if let Some(stated) = stated.filter(|stated| *stated != found) {
+        begin(progress, "computing the state root", self.account_count);
+        let computed_root = state_root(accounts_by_hash.sorted()?, progress)?;
+        if let Some(stated) = stated_root
+            && stated != computed_root
+        {
             return Err(StateFault::Root {
-                accounts,
-                found,
+                accounts: self.account_count,
+                found: computed_root,
                 stated,
             });
         }
-        if let Some(old) = options
-            .ancestry
-            .as_ref()
-            .filter(|old| old.state_root != found)
+        if let Some(ancestry) = &options.ancestry
+            && ancestry.state_root != computed_root
         {
             return Err(StateFault::OtherBlock {
-                number: old.head.number,
-                found,
-                expected: old.state_root,
+                number: ancestry.head.number,
+                found: computed_root,
+                expected: ancestry.state_root,
             });
         }
-        if let Some(contract) = missing_rules {
+        if let Some(contract) = missing_rules_contract {
             return Err(StateFault::NoRules(contract));
         }
-        let state = &mut report.state;
-        (state.accounts, state.slots) = (accounts, self.slots);
-        (state.root, state.root_checked) = (found, stated.is_some() || options.ancestry.is_some());
-        Ok((missing, system))
+
+        report.state.accounts = self.account_count;
+        report.state.slots = self.slot_count;
+        report.state.root = computed_root;
+        report.state.root_checked = stated_root.is_some() || options.ancestry.is_some();
+        Ok((missing_contracts, system_accounts))
     }
 }
 
+/// Computes the state root of accounts that are sorted by the hash of their address.
 fn state_root(mut accounts: Sorted, progress: &ProgressBar) -> Result<B256, StateFault> {
-    let (mut root, mut last) = (AccountsRoot::default(), None);
+    let mut root = AccountsRoot::default();
+    let mut previous_address = None;
     while let Some((key, record)) = accounts.next()? {
         let (address, account) = record.split_at(Address::len_bytes());
         let address = Address::from_slice(address);
-        if last.replace(address) == Some(address) {
+        if previous_address.replace(address) == Some(address) {
             return Err(StateFault::AccountTwice(address));
         }
         root.push(
@@ -486,7 +526,8 @@ impl<'a> TemplateWriter<'a> {
         })
     }
 
-    fn name(&mut self, address: &Address) -> io::Result<()> {
+    /// Writes the key of the next entry of `alloc`.
+    fn write_key(&mut self, address: &Address) -> io::Result<()> {
         let comma = if mem::replace(&mut self.has_accounts, true) {
             ","
         } else {
@@ -502,7 +543,7 @@ impl<'a> TemplateWriter<'a> {
         nonce: u64,
         code: &Bytes,
     ) -> io::Result<()> {
-        self.name(address)?;
+        self.write_key(address)?;
         write!(self.out, "{{\"balance\":\"{balance:#x}\"")?;
         if nonce > 0 {
             write!(self.out, ",\"nonce\":\"{nonce:#x}\"")?;
@@ -514,12 +555,12 @@ impl<'a> TemplateWriter<'a> {
     }
 
     fn slot(&mut self, slot: U256, value: U256) -> io::Result<()> {
-        let before = if mem::replace(&mut self.has_slots, true) {
+        let separator = if mem::replace(&mut self.has_slots, true) {
             ","
         } else {
             ",\"storage\":{"
         };
-        write!(self.out, "{before}\n      \"{slot:#x}\":\"{value:#x}\"")
+        write!(self.out, "{separator}\n      \"{slot:#x}\":\"{value:#x}\"")
     }
 
     fn slots(&mut self, slots: BTreeMap<U256, U256>) -> io::Result<()> {
@@ -539,11 +580,11 @@ impl<'a> TemplateWriter<'a> {
 
     /// Adds an entry of `alloc`.
     pub(super) fn account(&mut self, address: &Address, account: &Value) -> Result<(), StateFault> {
-        self.name(address)?;
+        self.write_key(address)?;
         Ok(write!(self.out, "{account}")?)
     }
 
-    /// Adds the fields of `settings`, an object that is not empty.
+    /// Closes `alloc`, and adds the fields of `settings`, which must be a non-empty object.
     pub(super) fn finish(self, settings: &Value) -> Result<(), StateFault> {
         let fields = format!("{settings:#}");
         Ok(writeln!(

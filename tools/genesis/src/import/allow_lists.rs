@@ -1,7 +1,7 @@
 //! The allow lists of Subnet-EVM and Polygon Edge, and the roles that they become.
 //!
-//! Both clients keep a list for senders and one for deployers, each with its own administrators. Axolotl has one role for
-//! each account. No account gets a right that the old chain denied it.
+//! Both clients keep one list for senders and one for deployers, each with its own administrators.
+//! Axolotl has one role for each account. No account gets a right that the old chain denied it.
 
 use std::collections::BTreeSet;
 
@@ -13,30 +13,32 @@ use super::{
 };
 use crate::permissions::Members;
 
-/// Most members of a list in a dump. They are held in memory: some 40 MB as roles.
+/// The most members that a list in a dump may have. Their roles take about 40 MB of memory.
 pub(super) const MAX_MEMBERS: usize = 100_000;
 
 /// Accounts in whose storage both clients keep the lists, with a slot for each member.
-const DEPLOYERS: Address = address!("0200000000000000000000000000000000000000");
-const SENDERS: Address = address!("0200000000000000000000000000000000000002");
-/// Values of such a slot.
+const DEPLOYERS_ADDRESS: Address = address!("0200000000000000000000000000000000000000");
+const SENDERS_ADDRESS: Address = address!("0200000000000000000000000000000000000002");
+
+/// The values of a member's slot, which encode the member's role.
 const ENABLED: u8 = 1;
 const ADMIN: u8 = 2;
 const MANAGER: u8 = 3;
 
-/// One list.
+/// The allow list for senders, or the one for deployers.
 #[derive(Default)]
 pub(super) struct AllowList {
-    /// Everybody on it.
+    /// Every account on the list, whatever its role.
     members: BTreeSet<Address>,
     admins: BTreeSet<Address>,
     has_managers: bool,
+    /// Whether the list was read from a state dump instead of the genesis.
     is_from_state: bool,
 }
 
 impl AllowList {
     fn add(&mut self, account: Address, role: u8) {
-        // Here the zero address stands for everybody.
+        // Skip the zero address, because in Axolotl's roles it would stand for everybody.
         if account.is_zero() || ![ENABLED, ADMIN, MANAGER].contains(&role) {
             return;
         }
@@ -56,7 +58,7 @@ impl AllowList {
         self.members.len() <= MAX_MEMBERS
     }
 
-    /// Takes a list out of a genesis, where it has one of these keys.
+    /// Removes the settings under `keys` from `fields`, and returns the list that they define.
     fn take(
         fields: &mut Fields,
         keys: &[&str],
@@ -122,12 +124,12 @@ impl AllowLists {
         })
     }
 
-    /// Returns an empty list if this account of a dump holds one. It replaces that of the genesis, whose members may have
-    /// been removed since.
-    pub(super) fn in_state(&mut self, account: &Address) -> Option<&mut AllowList> {
+    /// Returns an empty list to fill, if `account` is one whose storage holds an allow list. The
+    /// new list replaces the one from the genesis, whose members may have been removed since.
+    pub(super) fn reset_for_account(&mut self, account: &Address) -> Option<&mut AllowList> {
         let list = match *account {
-            SENDERS => &mut self.senders,
-            DEPLOYERS => &mut self.deployers,
+            SENDERS_ADDRESS => &mut self.senders,
+            DEPLOYERS_ADDRESS => &mut self.deployers,
             _ => return None,
         };
         Some(list.insert(AllowList {
@@ -136,8 +138,9 @@ impl AllowLists {
         }))
     }
 
-    /// Forgets the lists that a complete state does not hold: Subnet-EVM deletes the account of a list that it switches off.
-    pub(super) fn keep_those_in_state(&mut self, report: &mut Report) {
+    /// Drops the lists that a complete state does not hold. Subnet-EVM deletes a list's account
+    /// when it switches the list off.
+    pub(super) fn drop_lists_absent_from_state(&mut self, report: &mut Report) {
         for list in [&mut self.senders, &mut self.deployers] {
             if list.take_if(|list| !list.is_from_state).is_some() {
                 report.differs("allow lists", Reason::ListOff);
@@ -151,9 +154,13 @@ impl AllowLists {
     /// Returns who gets which role.
     pub(super) fn members(self, report: &mut Report) -> Members {
         let lists = || self.senders.iter().chain(&self.deployers);
+
+        // An administrator assigns all roles on the new chain, so it must have administered every
+        // list on the old one.
         let admins = lists().flat_map(|list| &list.admins).copied();
         let (administrators, demoted): (BTreeSet<_>, BTreeSet<_>) =
             admins.partition(|admin| lists().all(|list| list.admins.contains(admin)));
+
         for (applies, reason) in [
             (
                 lists().any(|list| list.is_from_state),
@@ -169,6 +176,7 @@ impl AllowLists {
                 report.differs("allow lists", reason);
             }
         }
+
         let senders = self.senders.map(|list| list.members);
         // A deployer had to be on both lists.
         let deployers = self.deployers.map(|list| match &senders {

@@ -1,8 +1,8 @@
 //! Finds contracts that stop working on the new chain.
 //!
-//! Besu and GoQuorum switch permissioning on in a node's own configuration, so genesis and state show only the contracts. Their
-//! rules are arbitrary code, and cannot be turned into roles. The new chain can go on calling one that has Besu's
-//! `transactionAllowed`.
+//! Besu and GoQuorum switch permissioning on in a node's own configuration, so the genesis and the
+//! state show only the contracts. The contracts' rules are arbitrary code, and cannot be turned
+//! into roles. The new chain can keep calling a contract that has Besu's `transactionAllowed`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,7 +18,8 @@ use super::{
     translate::Client,
 };
 
-/// Where Besu's ingress contracts usually are. Any code there counts: a proxy has none of the selectors.
+/// The usual addresses of Besu's ingress contracts. Any code at these addresses counts as
+/// permissioning, because a proxy contract has none of the [`SELECTORS`].
 const ACCOUNT_INGRESS: Address = address!("0000000000000000000000000000000000008888");
 const NODE_INGRESS: Address = address!("0000000000000000000000000000000000009999");
 /// The instruction with which a dispatcher loads a selector.
@@ -66,7 +67,7 @@ static SELECTORS: LazyLock<[(Selector, Purpose); 9]> = LazyLock::new(|| {
 enum Purpose {
     /// Decides who may send transactions, by the function that the new chain can call.
     CallableRules,
-    /// Decides the same in another way.
+    /// Decides who may send transactions, by a function that the new chain cannot call.
     AccountRules,
     /// Decides which nodes may connect.
     NodeRules,
@@ -74,12 +75,12 @@ enum Purpose {
     Votes,
 }
 
-/// The contracts found so far.
+/// The contracts found so far that the migration affects, by purpose.
 #[derive(Default)]
 pub(super) struct AffectedContracts(BTreeMap<Purpose, BTreeSet<Address>>);
 
 impl AffectedContracts {
-    /// Notes an account if it is such a contract.
+    /// Records an account if its address or a selector in its code shows a [`Purpose`].
     pub(super) fn inspect(&mut self, address: Address, code: &[u8]) {
         let by_address = match address {
             _ if code.is_empty() => return,
@@ -93,6 +94,7 @@ impl AffectedContracts {
             let known = SELECTORS.iter().find(|(selector, _)| *selector == pushed);
             known.map(|(_, purpose)| *purpose)
         });
+
         for purpose in by_selector.chain(by_address) {
             let found = self.0.entry(purpose).or_default();
             if found.len() < MAX_PER_REASON {
@@ -101,22 +103,25 @@ impl AffectedContracts {
         }
     }
 
-    /// Reports the contracts. Rules for accounts are refused unless flags say who may send.
+    /// Adds the contracts to the report. Fails on an account permissioning contract, unless the
+    /// flags say who may send transactions.
     pub(super) fn check(&self, options: &Options, report: &mut Report) -> Result<(), SettingFault> {
         for (purpose, addresses) in &self.0 {
             for address in addresses {
                 let reason = match purpose {
                     Purpose::Votes if options.ancestry.is_some() => continue,
                     Purpose::Votes => Reason::VoteCheckpoints,
-                    // Left from an earlier import, and without effect since.
+                    // On an Axolotl chain, the contract is left over from an earlier import, and
+                    // has had no effect since.
                     _ if report.client == Some(Client::Axolotl) => continue,
                     Purpose::NodeRules => Reason::NodePermissioning,
                     Purpose::CallableRules | Purpose::AccountRules
                         if options.account_rules.is_some() =>
                     {
-                        match options.account_rules == Some(*address) {
-                            true => Reason::PermissioningKept,
-                            false => Reason::PermissioningIndirect,
+                        if options.account_rules == Some(*address) {
+                            Reason::PermissioningKept
+                        } else {
+                            Reason::PermissioningIndirect
                         }
                     }
                     _ if options.members.senders.is_some() => Reason::PermissioningReplaced,

@@ -1,4 +1,5 @@
-//! `--from-rpc`: downloads the state of a running node as a dump, which is then imported like any other.
+//! `--from-rpc`: downloads the state of a running node as a dump, which is then imported like any
+//! other dump.
 //!
 //! ```text
 //! pages:  debug_accountRange, debug_storageRangeAt ─────────────────────────────▶ dump
@@ -6,8 +7,12 @@
 //! traces: genesis, blocks and their traces ───┘
 //! ```
 //!
-//! No method is trusted to be complete: the state root of the head decides, and the next method is tried if it differs. Each
-//! step saves its progress in a [`Directory`], so the same command resumes after an interruption.
+//! No method is trusted to be complete. Its result must have the state root of the head, or the
+//! next method is tried. Each step saves its progress in a [`Directory`], so the same command
+//! resumes after an interruption.
+//!
+//! A *rehearsal* is a trial import under another chain ID, while the old chain still runs. The
+//! final import reuses the keys (addresses and slots) that a rehearsal found.
 
 mod directory;
 mod journal;
@@ -49,14 +54,15 @@ use super::{
     write_template,
 };
 
-/// Blocks by which a rehearsal may trail a running chain when it starts to read values. A default geth keeps 128 states.
+/// The most blocks by which a rehearsal may trail a running chain when it starts to read values.
+/// By default, geth keeps only the last 128 states.
 const MAX_LAG_BLOCKS: u64 = 16;
-/// Most passes in which a replay chases a running chain.
-const MAX_PASSES: usize = 8;
+/// The most passes in which a replay tries to catch up with a running chain.
+const MAX_CATCH_UP_PASSES: usize = 8;
 const UNTRACED: &str = "Pass the genesis that the old chain started from, with all its accounts. If its client changes state \
                         outside of transactions, use a node with preimages and debug_accountRange";
 
-/// A way to the state.
+/// A way to obtain the state from the node. The module's documentation shows the steps of each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Method {
@@ -103,9 +109,8 @@ pub(super) struct Download<'a> {
     directory: Directory,
     progress: &'a ProgressBar,
     /// The name of the genesis file, if there is one.
-    genesis: Option<String>,
-    /// The method that was tried last.
-    method: Method,
+    genesis_name: Option<String>,
+    last_tried_method: Method,
 }
 
 impl<'a> Download<'a> {
@@ -119,13 +124,13 @@ impl<'a> Download<'a> {
             node,
             directory: Directory::open(node, out)?,
             progress,
-            genesis: None,
-            method: Method::Pages,
+            genesis_name: None,
+            last_tried_method: Method::Pages,
         })
     }
 
     /// Returns where [`Self::import`] writes the template.
-    pub(super) fn template(&self) -> PathBuf {
+    pub(super) fn template_path(&self) -> PathBuf {
         self.directory.file(TEMPLATE)
     }
 
@@ -140,34 +145,41 @@ impl<'a> Download<'a> {
             let mut file = File::create(&copy).at("create", &copy)?;
             io::copy(&mut genesis.content, &mut file)
                 .with_context(|| format!("cannot copy {}", genesis.name))?;
-            self.genesis = Some(genesis.name);
+            self.genesis_name = Some(genesis.name);
         }
+
         let follows_head = options.is_rehearsal && options.at_block.is_none();
         let ancestry = self.choose_head(options)?;
-        let verb = match self.directory.interrupted() == Some(ancestry.head) {
-            true => "Resuming",
-            false => "Starting",
+        let verb = if self.directory.interrupted_head() == Some(ancestry.head) {
+            "Resuming"
+        } else {
+            "Starting"
         };
         let head = ancestry.head.number;
         self.note(&format!("{verb} the download of the state at block {head}"));
-        self.turn_to(ancestry, options)?;
-        // Faults of the settings should not wait for the download.
-        let accounts = &mut Accounts::new(self.directory.path());
-        read_settings(self.genesis()?, true, options, accounts, self.progress)
-            .map_err(|error| in_file(error, self.genesis.as_deref()))?;
+        self.set_target(ancestry, options)?;
 
-        // The chain is frozen, so no time goes to a method that failed in the rehearsal.
+        // Check the settings first, so that a mistake is not reported only after the download.
+        let accounts = &mut Accounts::new(self.directory.path());
+        read_settings(self.open_genesis()?, true, options, accounts, self.progress)
+            .map_err(|error| in_file(error, self.genesis_name.as_deref()))?;
+
+        // Start with the method that worked in the rehearsal. The old chain is frozen during the
+        // final import, so time spent on a method that is known to fail would be downtime.
         let mut methods = [Method::Pages, Method::Replay, Method::Traces];
-        methods.sort_by_key(|method| Some(*method) != self.directory.rehearsed());
+        methods.sort_by_key(|method| Some(*method) != self.directory.rehearsed_method());
+
         let mut failures: Vec<anyhow::Error> = Vec::new();
         for method in methods {
-            self.method = method;
+            self.last_tried_method = method;
             if let Some(failure) = failures.last() {
-                self.note(&match failure.is::<StateFault>() {
-                    true => "The node cannot list its state: it lacks preimages".to_owned(),
-                    false => format!("Trying another way, because {failure:#}"),
-                });
+                if failure.is::<StateFault>() {
+                    self.note("The node cannot list its state: it lacks preimages");
+                } else {
+                    self.note(&format!("Trying another way, because {failure:#}"));
+                }
             }
+
             let outcome = match method {
                 Method::Pages => self.by_pages(options),
                 Method::Replay => self.by_replay(options, follows_head),
@@ -177,26 +189,32 @@ impl<'a> Download<'a> {
                 Err(error) if allows_another_method(&error) => error,
                 outcome => return outcome,
             };
-            // Values that another method has read so far stay, for it to resume.
-            self.directory
-                .discard(match failure.is::<IncompleteState>() {
-                    true => &[VALUES],
-                    false => &[PAGES],
-                })?;
+
+            // Discard the values only if they proved incomplete. Otherwise another method may have
+            // read them in an earlier run, and can resume from them.
+            let useless_journal = if failure.is::<IncompleteState>() {
+                VALUES
+            } else {
+                PAGES
+            };
+            self.directory.discard(&[useless_journal])?;
             failures.push(failure);
         }
-        // That a default node has neither pages nor traces is no news.
-        let weight = |error: &anyhow::Error| (discredits_keys(error), error.is::<Untraceable>());
+
+        // Return the most informative failure. A node with default settings serves neither pages
+        // nor traces, so those failures say less than one that shows the keys to be wrong.
+        let relevance = |error: &anyhow::Error| (discredits_keys(error), error.is::<Untraceable>());
         Err(failures
             .into_iter()
-            .max_by_key(weight)
+            .max_by_key(relevance)
             .expect("each method has failed"))
     }
 
-    /// Chooses the block: that of an interrupted download, unless it is outdated or its state is pruned.
+    /// Chooses the block whose state is downloaded. Without `--at-block`, an interrupted download
+    /// keeps its block, unless that block is outdated or the node has pruned its state.
     fn choose_head(&self, options: &Options) -> anyhow::Result<Ancestry> {
         let mut at_block = options.at_block;
-        if let (None, Some(head)) = (at_block, self.directory.interrupted())
+        if let (None, Some(head)) = (at_block, self.directory.interrupted_head())
             && self.node.has_state(head.number)?
         {
             match self.check_frozen(head, options) {
@@ -205,6 +223,7 @@ impl<'a> Download<'a> {
                 Err(error) => return Err(error),
             }
         }
+
         let ancestry = self.node.ancestry(at_block)?;
         if options.at_block.is_some() {
             self.check_frozen(ancestry.head, options)?;
@@ -212,72 +231,82 @@ impl<'a> Download<'a> {
         Ok(ancestry)
     }
 
-    fn turn_to(&mut self, ancestry: Ancestry, options: &mut Options) -> Result<(), FileError> {
-        self.directory.turn_to(&ancestry)?;
+    /// Makes the head of `ancestry` the block whose state is downloaded.
+    fn set_target(&mut self, ancestry: Ancestry, options: &mut Options) -> Result<(), FileError> {
+        self.directory.set_target(&ancestry)?;
         options.continue_after(ancestry);
         Ok(())
     }
 
     fn check_frozen(&self, head: OldHead, options: &Options) -> anyhow::Result<()> {
-        match options.is_rehearsal {
-            true => Ok(()),
-            false => self
-                .node
-                .check_frozen(head.number, head.hash, self.progress)
-                .map(drop),
+        if options.is_rehearsal {
+            return Ok(());
         }
+        self.node
+            .check_frozen(head.number, head.hash, self.progress)
+            .map(drop)
     }
 
-    fn genesis(&self) -> anyhow::Result<Option<Input<'static>>> {
+    /// Opens the directory's copy of the genesis, under the name of the original file.
+    fn open_genesis(&self) -> anyhow::Result<Option<Input<'static>>> {
         let open = |name| {
             Ok(Input {
                 name,
                 ..Input::open(&self.directory.file(GENESIS))?
             })
         };
-        self.genesis.clone().map(open).transpose()
+        self.genesis_name.clone().map(open).transpose()
     }
 
+    /// Imports the state by listing it with the node's debug API.
     fn by_pages(&self, options: &Options) -> anyhow::Result<Report> {
-        let (head, dump) = (chosen(options).head, self.directory.file(PAGES));
+        let head = target(options).head;
+        let dump = self.directory.file(PAGES);
         pages::download(self.node, head, &dump, self.progress)
-            .map_err(|error| self.explain_state(error, head))?;
+            .map_err(|error| self.explain_read_error(error, head))?;
         self.convert(&dump, options)
     }
 
-    /// With `follows_head`, it turns to the node's newest block after the replay, which may have taken hours.
+    /// Imports the state by executing the old blocks to find its keys. With `follows_head`, the
+    /// target then moves to the node's newest block, because the replay may have taken hours.
     fn by_replay(&mut self, options: &mut Options, follows_head: bool) -> anyhow::Result<Report> {
-        let (path, scratch) = (self.directory.file(REPLAY), self.directory.path());
-        let genesis = replay::Genesis::read(|| self.genesis(), scratch, self.progress)?;
-        let head = chosen(options).head.number;
+        let path = self.directory.file(REPLAY);
+        let scratch = self.directory.path();
+        let genesis = replay::Genesis::read(|| self.open_genesis(), scratch, self.progress)?;
+        let head = target(options).head.number;
         let mut replay = Replay::open(self.node, genesis, &path, head, self.progress)?;
+
         self.note(&match replay.next_height() {
             first if first <= head => format!("Executing the blocks from {first} to {head}"),
             _ => "All blocks were executed before".to_owned(),
         });
-        replay.advance(chosen(options).head)?;
-        for _ in 0..MAX_PASSES {
-            if !follows_head
-                || self.directory.has_progress(VALUES)
-                || self.node.height()? <= chosen(options).head.number + MAX_LAG_BLOCKS
-            {
+        replay.advance(target(options).head)?;
+
+        for _ in 0..MAX_CATCH_UP_PASSES {
+            // Moving the target would discard any values that have been downloaded.
+            let may_move_target = follows_head && !self.directory.has_progress(VALUES);
+            let must_catch_up = may_move_target
+                && self.node.height()? > target(options).head.number + MAX_LAG_BLOCKS;
+            if !must_catch_up {
                 break;
             }
-            self.turn_to(self.node.ancestry(None)?, options)?;
-            replay.advance(chosen(options).head)?;
+            self.set_target(self.node.ancestry(None)?, options)?;
+            replay.advance(target(options).head)?;
         }
+
         let (mut keys, _) = self.untraced_keys(options)?;
         let findings = replay.finish(|address, slot| keys.add(Key { address, slot }))?;
         let mut report = self.by_keys(keys, options)?;
-        (report.replay, report.first_transaction) =
-            (findings.comparison, findings.first_transaction);
+        report.replay = findings.comparison;
+        report.first_transaction = findings.first_transaction;
         Ok(report)
     }
 
+    /// Imports the state by having the node trace its blocks to find the keys.
     fn by_traces(&self, options: &Options) -> anyhow::Result<Report> {
         self.note("Tracing the blocks");
         let (mut keys, first) = self.untraced_keys(options)?;
-        let heights = first..=chosen(options).head.number;
+        let heights = first..=target(options).head.number;
         let path = self.directory.file(KEYS);
         traces::collect(self.node, heights, &path, &mut keys, self.progress)?;
         self.by_keys(keys, options)
@@ -285,18 +314,30 @@ impl<'a> Download<'a> {
 
     /// Returns the keys that no block shows, and the first block after the genesis.
     fn untraced_keys(&self, options: &Options) -> anyhow::Result<(Keys, u64)> {
-        let (scratch, head) = (self.directory.path(), chosen(options).head.number);
+        let scratch = self.directory.path();
+        let head = target(options).head.number;
         let mut keys = Keys::new(scratch);
-        let origin = keys.add_untraced(self.node, self.genesis()?, head, scratch, self.progress)?;
+        let origin = keys.add_untraced(
+            self.node,
+            self.open_genesis()?,
+            head,
+            scratch,
+            self.progress,
+        )?;
         Ok((keys, origin.first_block().0))
     }
 
+    /// Downloads the values of `keys` at the target block, and imports them.
     fn by_keys(&self, keys: Keys, options: &Options) -> anyhow::Result<Report> {
-        let (old, dump) = (chosen(options), self.directory.file(VALUES));
+        let head = target(options).head;
+        let root = target(options).state_root;
+        let dump = self.directory.file(VALUES);
+
         self.note("Reading accounts and storage");
-        let (head, root) = (old.head.number, old.state_root);
-        values::download(self.node, head, root, keys, &dump, self.progress)
-            .map_err(|error| self.explain_state(error, old.head))?;
+        values::download(self.node, head.number, root, keys, &dump, self.progress)
+            .map_err(|error| self.explain_read_error(error, head))?;
+
+        // Here a wrong root means that keys are missing, so replace the errors that blame a dump.
         self.convert(&dump, options)
             .map_err(|error| match error.downcast_ref() {
                 Some(&StateFault::Storage(address)) => IncompleteState::Slots(address).into(),
@@ -315,56 +356,65 @@ impl<'a> Download<'a> {
     }
 
     /// Adds the remedy to an error in reading the state of `head`.
-    fn explain_state(&self, error: anyhow::Error, head: OldHead) -> anyhow::Error {
+    fn explain_read_error(&self, error: anyhow::Error, head: OldHead) -> anyhow::Error {
         if allows_another_method(&error) {
             return error;
         }
+
         let is_pruned = is_unsupported(&error)
             && self.node.height().is_ok_and(|height| height > head.number)
             && self.node.has_state(head.number).is_ok_and(|has| !has);
         let number = head.number;
-        error.context(match is_pruned {
-            true => format!(
+        error.context(if is_pruned {
+            format!(
                 "the node has pruned the state of block {number}; disconnect it from its peers, so that its head stays, and \
                  import that head"
-            ),
-            false => format!("cannot read the state of block {number}"),
+            )
+        } else {
+            format!("cannot read the state of block {number}")
         })
     }
 
+    /// Writes the template from the downloaded `dump`.
     fn convert(&self, dump: &Path, options: &Options) -> anyhow::Result<Report> {
         let dump = Input {
-            name: format!("the state of block {}", chosen(options).head.number),
+            name: format!("the state of block {}", target(options).head.number),
             ..Input::open(dump)?
         };
-        let file = File::create(self.template()).at("create", &self.template())?;
-        let (genesis, scratch) = (self.genesis()?, self.directory.path());
+        let file = File::create(self.template_path()).at("create", &self.template_path())?;
+        let genesis = self.open_genesis()?;
+        let scratch = self.directory.path();
         write_template(genesis, Some(dump), options, scratch, file, self.progress)
     }
 
-    /// Removes the download, unless a later run can use it: after a rehearsal, or after this `error`.
+    /// Removes the download, unless a later run can use it: after a rehearsal, or after an `error`
+    /// from which the download can resume.
     pub(super) fn close(
         self,
         error: Option<&anyhow::Error>,
         is_rehearsal: bool,
     ) -> Result<(), FileError> {
         let directory = &self.directory;
-        directory.tidy()?;
+        directory.remove_temporary_files()?;
+
         let path = directory.path().display();
         let has_progress = [PAGES, KEYS, VALUES]
             .iter()
             .any(|journal| directory.has_progress(journal))
             || directory.file(REPLAY).exists();
+
         match error {
-            None if is_rehearsal && self.method != Method::Pages => {
+            None if is_rehearsal && self.last_tried_method != Method::Pages => {
                 self.note(&format!(
                     "Kept {path}: the next import into the same directory continues from this block"
                 ));
-                self.directory.keep_keys(self.method)
+                self.directory.keep_keys(self.last_tried_method)
             }
-            // Keys that once gave the right root are worth days.
+            // Keep a rehearsal's keys after any error: they once gave the right state root, and
+            // finding them again can take days.
             Some(error)
-                if directory.rehearsed().is_some() || (has_progress && !discredits_keys(error)) =>
+                if directory.rehearsed_method().is_some()
+                    || (has_progress && !discredits_keys(error)) =>
             {
                 self.note(&format!(
                     "Run the command again to resume, or remove {path} to start over"
@@ -381,7 +431,7 @@ impl<'a> Download<'a> {
 }
 
 /// Returns the block that is being downloaded.
-fn chosen(options: &Options) -> &Ancestry {
+fn target(options: &Options) -> &Ancestry {
     options
         .ancestry
         .as_ref()

@@ -1,5 +1,6 @@
-//! The settings of a foreign genesis as a flat list. Each one is taken out when it is translated, so that none can be
-//! dropped in silence. Names are matched in any letter case, as geth and Besu do.
+//! The settings of a foreign genesis as a flat list. Each setting is removed from the list when it
+//! is translated, so that none can be dropped silently. Names are matched case-insensitively, as
+//! geth and Besu do.
 
 use std::collections::BTreeSet;
 
@@ -12,9 +13,11 @@ use serde_json::{Map, Value};
 
 use super::format::ForeignFormat;
 
-/// Most settings: the largest real files list some hundred validators, with six each.
+/// The most settings in a genesis. The largest real files list a few hundred validators, with six
+/// settings each.
 const MAX_FIELDS: usize = 4_096;
-/// Longest path of a setting, bytes. Each field holds a copy of its parents' names.
+/// The longest path of a setting. This bounds memory, because each field holds a copy of its
+/// parents' names.
 const MAX_PATH_BYTES: usize = 256;
 
 /// Why the settings of a genesis cannot be imported.
@@ -105,20 +108,22 @@ impl SettingFault {
     }
 }
 
-/// A setting.
+/// One setting of a foreign genesis.
 #[derive(Clone, Debug)]
 pub(super) struct Field {
-    /// As the file spells it, for people.
+    /// The setting's path as the file spells it, for messages and the report.
     pub(super) path: String,
-    /// Each name in lower case and after a dot, without the wrapper `genesis`.
+    /// The normalized path, for matching, such as `.config.chainid`: each name is in lower case and
+    /// follows a dot, and an outer `genesis` object is left out.
     pub(super) key: String,
-    /// First block of a transition, or its time; else 0.
+    /// The first block, or the time, of the transition that the setting belongs to. 0 if the
+    /// setting is not part of a transition.
     pub(super) from_block: u64,
     pub(super) value: Value,
 }
 
 impl Field {
-    /// Returns whether its last names are these.
+    /// Returns whether the key ends with these dot-separated names.
     pub(super) fn is(&self, names: &str) -> bool {
         self.key
             .strip_suffix(names)
@@ -130,7 +135,7 @@ impl Field {
         self.key.contains("deploy")
     }
 
-    /// Returns whether it is the setting with this key, or a part of it.
+    /// Returns whether this field is the setting `key`, or is nested in that setting.
     pub(super) fn is_in(&self, key: &str) -> bool {
         self.key
             .strip_prefix(key)
@@ -138,8 +143,10 @@ impl Field {
     }
 
     fn fault(&self, why: FieldFault) -> SettingFault {
-        let (path, why) = (self.path.clone(), Box::new(why));
-        SettingFault::Value { path, why }
+        SettingFault::Value {
+            path: self.path.clone(),
+            why: Box::new(why),
+        }
     }
 
     pub(super) fn expected(&self, expected: &'static str) -> SettingFault {
@@ -170,8 +177,9 @@ impl Field {
     }
 
     fn address_of(&self, value: &Value) -> Result<Address, SettingFault> {
-        let address = value.as_str().ok_or(FieldFault::NoAddress);
-        address
+        value
+            .as_str()
+            .ok_or(FieldFault::NoAddress)
             .and_then(|address| read_address(address.trim()))
             .map_err(|why| self.fault(why))
     }
@@ -196,7 +204,7 @@ impl Field {
     }
 }
 
-/// The settings that were not taken yet.
+/// The settings that have not been translated yet.
 #[derive(Default)]
 pub(super) struct Fields(Vec<Field>);
 
@@ -212,10 +220,12 @@ impl Fields {
         Ok(fields)
     }
 
+    /// Adds a field, and flattens nested objects and lists of objects into one field per value.
     fn add(&mut self, field: Field) -> Result<(), SettingFault> {
         if self.0.len() >= MAX_FIELDS || field.path.len() > MAX_PATH_BYTES {
             return Err(SettingFault::TooMany);
         }
+
         let Field {
             path,
             key,
@@ -225,20 +235,22 @@ impl Fields {
         match value {
             Value::Null => {}
             Value::Object(members) if !members.is_empty() => {
-                let mut seen = BTreeSet::new();
+                let mut seen_names = BTreeSet::new();
                 for (name, value) in members {
                     let dot = if path.is_empty() { "" } else { "." };
-                    let (path, lower) = (
-                        format!("{path}{dot}{}", name.escape_debug()),
-                        name.to_ascii_lowercase(),
-                    );
-                    let key = match key.is_empty() && lower == "genesis" {
-                        true => String::new(),
-                        false => format!("{key}.{lower}"),
+                    let path = format!("{path}{dot}{}", name.escape_debug());
+
+                    let lowercase_name = name.to_ascii_lowercase();
+                    let is_genesis_wrapper = key.is_empty() && lowercase_name == "genesis";
+                    let key = if is_genesis_wrapper {
+                        String::new()
+                    } else {
+                        format!("{key}.{lowercase_name}")
                     };
-                    if !seen.insert(lower) {
+                    if !seen_names.insert(lowercase_name) {
                         return Err(SettingFault::Twice { path });
                     }
+
                     self.add(Field {
                         path,
                         key,
@@ -275,14 +287,14 @@ impl Fields {
         self.0.iter()
     }
 
-    /// Returns whether there is one of the settings with these keys.
+    /// Returns whether any remaining field is one of the settings `keys`, or is nested in one.
     pub(super) fn has(&self, keys: &[&str]) -> bool {
         self.0
             .iter()
             .any(|field| keys.iter().any(|key| field.is_in(key)))
     }
 
-    /// Takes out the setting with this key, with all its parts.
+    /// Removes and returns the setting `key`, with all fields nested in it.
     pub(super) fn take_below(&mut self, key: &str) -> Vec<Field> {
         self.take_all(|field| field.is_in(key))
     }
@@ -292,7 +304,7 @@ impl Fields {
     }
 }
 
-/// Removes the height from an item of a list of transitions.
+/// Removes the `block` member from an item of a list of transitions, and returns its height.
 fn take_block(item: &mut Value, path: &str) -> Result<Option<u64>, SettingFault> {
     let name = item.as_object().and_then(|item| {
         item.keys()
@@ -302,6 +314,7 @@ fn take_block(item: &mut Value, path: &str) -> Result<Option<u64>, SettingFault>
     let Some(value) = name.and_then(|name| item.as_object_mut()?.remove(&name)) else {
         return Ok(None);
     };
+
     let block = Field {
         path: format!("{path}[].block"),
         key: String::new(),

@@ -1,8 +1,10 @@
-//! Recognizes the format of a genesis. Many formats have a `config` or `params`, so those names alone prove nothing.
+//! Recognizes the format of a genesis. Many formats have a `config` or `params`, so those names
+//! alone prove nothing.
 
 use super::fields::{Fields, SettingFault};
 
-/// Fields, in lower case, in which other formats keep their state. They are skipped, so that a file of any size is recognized.
+/// Fields, in lower case, in which other formats keep their state. The reader skips these fields,
+/// so that a file of any size is recognized.
 pub(super) const FOREIGN_STATE: [&str; 6] = [
     "accounts",
     "app_state",
@@ -12,7 +14,7 @@ pub(super) const FOREIGN_STATE: [&str; 6] = [
     "runtimegenesis",
 ];
 /// Fields that show a `config` to be that of geth, or of a client with its format.
-const GETH: [&str; 13] = [
+const GETH_FIELDS: [&str; 13] = [
     ".alloc",
     ".config.berlinblock",
     ".config.clique",
@@ -28,7 +30,7 @@ const GETH: [&str; 13] = [
     ".gaslimit",
 ];
 /// Fields that only Polygon Edge has.
-const POLYGON_EDGE: [&str; 10] = [
+const POLYGON_EDGE_FIELDS: [&str; 10] = [
     ".params.blockgastarget",
     ".params.contractdeployerallowlist",
     ".params.contractdeployerblocklist",
@@ -54,8 +56,11 @@ pub(super) enum ForeignFormat {
 
 impl ForeignFormat {
     fn of(fields: &Fields) -> Option<Self> {
-        let parts = [".accounts", ".engine", ".params", ".seal"].into_iter();
-        if parts.filter(|part| fields.has(&[*part])).count() > 1 {
+        let chainspec_parts = [".accounts", ".engine", ".params", ".seal"]
+            .into_iter()
+            .filter(|part| fields.has(&[*part]))
+            .count();
+        if chainspec_parts > 1 {
             Some(Self::Chainspec)
         } else if fields.has(&[".app_hash", ".app_state", ".consensus_params"]) {
             Some(Self::CometBft)
@@ -71,7 +76,7 @@ impl ForeignFormat {
 
 /// Returns whether a genesis is one of Polygon Edge.
 pub(super) fn is_polygon_edge(fields: &Fields) -> bool {
-    fields.has(&POLYGON_EDGE)
+    fields.has(&POLYGON_EDGE_FIELDS)
         || (fields.has(&[".params.chainid"])
             && fields.has(&[".alloc"])
             && !fields.has(&[".config"]))
@@ -82,11 +87,14 @@ pub(super) fn check(fields: &Fields, has_dump: bool) -> Result<(), SettingFault>
     if fields.has(&[".axolotl", ".config.axolotl"]) {
         return Err(SettingFault::Own);
     }
+
+    // A file with `config` and `alloc` is a geth-style genesis, even if it also has the fields of a
+    // second client. Those fields then appear in the report.
     let has_config = fields.has(&[".config"]);
-    // Such a file may serve a second client as well, whose fields are then reported.
     if has_config && fields.has(&[".alloc"]) {
         return Ok(());
     }
+
     if let Some(format) = ForeignFormat::of(fields) {
         return Err(SettingFault::Foreign(format));
     }
@@ -97,10 +105,12 @@ pub(super) fn check(fields: &Fields, has_dump: bool) -> Result<(), SettingFault>
             SettingFault::Dump
         });
     }
+
     let is_geth =
-        (has_config && fields.has(&GETH)) || (has_dump && fields.has(&[".config.chainid"]));
-    match is_geth || is_polygon_edge(fields) {
-        true => Ok(()),
-        false => Err(SettingFault::NoGenesis),
+        (has_config && fields.has(&GETH_FIELDS)) || (has_dump && fields.has(&[".config.chainid"]));
+    if is_geth || is_polygon_edge(fields) {
+        Ok(())
+    } else {
+        Err(SettingFault::NoGenesis)
     }
 }

@@ -1,4 +1,4 @@
-//! The last block of the old chain, on which a chain with the same heights begins.
+//! The last blocks of the old chain, which a new chain needs in order to continue their numbers.
 
 use std::{
     collections::BTreeMap,
@@ -19,11 +19,12 @@ use serde_json::{Value, json, value::RawValue};
 
 use super::report::{Reason, Report};
 
-/// Blocks whose hashes `BLOCKHASH` returns.
+/// The number of recent blocks whose hashes `BLOCKHASH` returns.
 pub(super) const BLOCKHASH_WINDOW: u64 = 256;
-/// Blocks that a chain without finality, such as one of Clique, may yet replace.
+/// The number of recent blocks that a chain without finality, such as Clique, may still replace.
 pub(super) const REORG_DEPTH: u64 = 64;
-/// GoQuorum's Raft counts nanoseconds. In that unit this is the year 1973; in seconds no clock gets there.
+/// Timestamps from this value on are in nanoseconds, which GoQuorum's Raft uses. In nanoseconds the
+/// value is the year 1973, and in seconds no clock ever reaches it.
 const MIN_NANOSECOND_TIME: u64 = 100_000_000_000_000_000;
 
 /// The end of the year 9999, after which RFC 3339 has no form.
@@ -55,7 +56,8 @@ pub(super) enum HeightFault {
     TooHigh(u64),
 }
 
-/// What the import reads of a result of `eth_getBlockByNumber`. Other fields differ between clients.
+/// The fields that the import reads from a result of `eth_getBlockByNumber`. The other fields
+/// differ between clients.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct OldBlock {
@@ -81,10 +83,11 @@ pub(super) struct Withdrawal {
     pub(super) amount: U256,
 }
 
-/// Reads an array of blocks one by one. As a tree, a file would take thirty times its size.
-struct BlockList<'a>(&'a mut Vec<OldBlock>);
+/// Reads an array of blocks one by one. Parsed into a JSON tree, a file would take thirty times its
+/// size in memory.
+struct BlockListVisitor<'a>(&'a mut Vec<OldBlock>);
 
-impl<'de> Visitor<'de> for BlockList<'_> {
+impl<'de> Visitor<'de> for BlockListVisitor<'_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -128,7 +131,7 @@ pub(super) struct OldHead {
 }
 
 impl OldHead {
-    /// Returns its timestamp in seconds.
+    /// Returns the block's timestamp in seconds.
     fn seconds(&self) -> u64 {
         if self.timestamp >= MIN_NANOSECOND_TIME {
             self.timestamp.div_ceil(1_000_000_000)
@@ -137,8 +140,8 @@ impl OldHead {
         }
     }
 
-    /// Returns its time for people. A node that is cut off from its peers does not know that it is
-    /// behind, so only this can show it.
+    /// Returns the block's time in RFC 3339 form. A node that is cut off from its peers does not
+    /// know that it is behind, so only this time can show the operator that the head is stale.
     pub(super) fn time_text(&self) -> String {
         let time = UNIX_EPOCH + Duration::from_secs(self.seconds().min(MAX_SHOWN_TIME));
         humantime::format_rfc3339_seconds(time).to_string()
@@ -150,9 +153,9 @@ impl OldHead {
 pub(super) struct Ancestry {
     pub(super) head: OldHead,
     pub(super) state_root: B256,
-    /// That of the head. Validators may have moved it far from that of the genesis.
+    /// The head's gas limit, which validators may have moved far from the genesis's.
     pub(super) gas_limit: Option<u64>,
-    /// From the head backwards.
+    /// The hashes of the head and its ancestors, newest first.
     hashes: Vec<B256>,
 }
 
@@ -186,8 +189,10 @@ impl Ancestry {
                 .find(|block| block.number() == number)
                 .ok_or(HeightFault::Missing(number))
         };
-        let last = find(head)?;
-        let (mut hashes, mut child) = (vec![last.hash], last);
+
+        let head_block = find(head)?;
+        let mut hashes = vec![head_block.hash];
+        let mut child = head_block;
         for number in (oldest..head).rev() {
             let block = find(number)?;
             if block.hash != child.parent_hash {
@@ -196,14 +201,15 @@ impl Ancestry {
             hashes.push(block.hash);
             child = block;
         }
+
         let head = OldHead {
             number: head,
-            hash: last.hash,
-            timestamp: last.timestamp.to(),
+            hash: head_block.hash,
+            timestamp: head_block.timestamp.to(),
         };
         Ok(Self {
-            gas_limit: last.gas_limit.map(|gas| gas.saturating_to()),
-            ..Self::new(head, last.state_root, hashes)?
+            gas_limit: head_block.gas_limit.map(|gas| gas.saturating_to()),
+            ..Self::new(head, head_block.state_root, hashes)?
         })
     }
 
@@ -214,24 +220,27 @@ impl Ancestry {
         for json in serde_json::Deserializer::from_str(text).into_iter::<&RawValue>() {
             let json = json.map_err(malformed)?;
             if json.get().starts_with('[') {
-                json.deserialize_seq(BlockList(&mut blocks))
+                json.deserialize_seq(BlockListVisitor(&mut blocks))
                     .map_err(malformed)?;
             } else {
                 blocks.push(OldBlock::of_item(json).map_err(malformed)?);
             }
         }
-        let head = at_block.or(blocks.iter().map(OldBlock::number).max());
-        let head = head.ok_or(HeightFault::NoBlocks(None))?;
+
+        let highest = blocks.iter().map(OldBlock::number).max();
+        let head = at_block.or(highest).ok_or(HeightFault::NoBlocks(None))?;
         Self::of_blocks(&blocks, oldest_readable(head), head)
     }
 
-    /// Reads the first line of `axolotl snapshot dump`. The earlier hashes are in that dump's state.
+    /// Reads the first line of `axolotl snapshot dump`, which names only the head. The hashes of
+    /// earlier blocks are in the dump's state.
     pub(super) fn of_dump(beginning: &[u8], at_block: Option<u64>) -> Result<Self, HeightFault> {
         #[derive(Deserialize)]
         struct FirstLine {
             root: B256,
             head: OldHead,
         }
+
         let line = BufReader::new(user_file::decoded(beginning)).lines().next();
         let line = line.and_then(|line| serde_json::from_str(&line.ok()?).ok());
         let FirstLine { root, head } = line.ok_or(HeightFault::Unnamed)?;
@@ -264,6 +273,7 @@ impl Ancestry {
         if timestamp != self.head.timestamp {
             report.differs("timestamp", Reason::Nanoseconds);
         }
+
         settings["number"] = json!(U64::from(number + 1));
         settings["parentHash"] = json!(hash);
         settings["timestamp"] = json!(U64::from(timestamp));

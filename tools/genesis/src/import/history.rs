@@ -25,13 +25,13 @@ use super::{
     old_node::{HeadFault, OldNode, is_unsupported},
 };
 
-/// Most work that an interruption loses.
+/// The time between commits of the copy, which is the most work that an interruption loses.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Blocks and transactions from which a group is complete. The receipts of a group are fetched
-/// together, and its blocks are in memory until then.
-const GROUP_BLOCKS: usize = 1_024;
-const GROUP_TRANSACTIONS: usize = 1_024;
+/// A group of blocks is complete once it has this many blocks or transactions. The receipts of a
+/// group are fetched together, and its blocks stay in memory until then.
+const MAX_GROUP_BLOCKS: usize = 1_024;
+const MAX_GROUP_TRANSACTIONS: usize = 1_024;
 
 const BLOCK_RECEIPTS: &str = "eth_getBlockReceipts";
 
@@ -110,20 +110,20 @@ impl<'a> Copier<'a> {
         if let Some(common) = self.common_height(head.number)? {
             self.writer.rewind(common)?;
         }
-        let next = match self.writer.next_height() {
-            Some(next) => next,
+        let next_height = match self.writer.next_height() {
+            Some(height) => height,
             None => self.node.origin()?,
         };
-        let added_blocks = (head.number + 1).saturating_sub(next);
+        let added_blocks = (head.number + 1).saturating_sub(next_height);
 
-        // The blocks before a failure are proven, so they are kept for the next run.
+        // Commit even after a failure: the blocks before it are proven, so the next run keeps them.
         begin(progress, "copying blocks", added_blocks);
-        let appended = self.append(next..=head.number, progress);
+        let appended = self.append(next_height..=head.number, progress);
         let committed = self.writer.commit();
         appended.context("cannot copy the old blocks")?;
         committed?;
 
-        // Each block has the hash that its child names, so this proves them all.
+        // Each block has the hash that its child names, so checking the head proves all blocks.
         let copy = self.writer.committed();
         if copy.hash_at(head.number)? != head.hash {
             return Err(HeadFault::Reorganized(head.number).into());
@@ -150,17 +150,18 @@ impl<'a> Copier<'a> {
             anyhow::Ok(is_comparable && self.node.has(height, copy.hash_at(height)?)?)
         };
 
-        let is_same_id = copy.chain_id() == self.node.chain_id;
-        if is_same_id && agrees_at(head.min(*heights.end()))? {
+        let has_same_chain_id = copy.chain_id() == self.node.chain_id;
+        if has_same_chain_id && agrees_at(head.min(*heights.end()))? {
             return Ok(None);
         }
 
-        // Anything deeper than a reorganization may be the last copy of another chain.
+        // If the difference is deeper than a reorganization can be, the directory may hold the only
+        // copy of another chain, so it must not be rewound.
         let settled = heights
             .end()
             .saturating_sub(REORG_DEPTH)
             .max(*heights.start());
-        if is_same_id && agrees_at(settled)? {
+        if has_same_chain_id && agrees_at(settled)? {
             return Ok(Some(settled));
         }
         Err(HistoryFault::OtherChain(self.directory.clone()).into())
@@ -197,7 +198,7 @@ impl<'a> Copier<'a> {
     }
 
     /// Returns the receipts of each block of a group.
-    fn receipts_of(&mut self, group: &[Fetched]) -> anyhow::Result<Vec<Vec<Value>>> {
+    fn receipts_of(&mut self, group: &[FetchedBlock]) -> anyhow::Result<Vec<Vec<Value>>> {
         if self.has_block_receipts {
             match receipts_by_block(self.node, group) {
                 Err(error) if is_unsupported(&error) => self.has_block_receipts = false,
@@ -209,13 +210,13 @@ impl<'a> Copier<'a> {
 }
 
 /// A block whose receipts are still to come.
-struct Fetched {
+struct FetchedBlock {
     number: u64,
     block: Block,
     transaction_hashes: Vec<B256>,
 }
 
-impl Fetched {
+impl FetchedBlock {
     fn new(number: u64, block: Block) -> Result<Self, HistoryFault> {
         #[derive(Deserialize)]
         struct Transaction {
@@ -234,8 +235,9 @@ impl Fetched {
         })
     }
 
-    /// The newest block has had its hash, so the engine is known. A header that lacks its own is
-    /// therefore wrong, unless the chain began with another engine.
+    /// Checks the block and its receipts against their hashes. [`Copier::open`] has verified the
+    /// hash of the newest block, so the consensus engine is a supported one. A header that does not
+    /// match its hash was therefore altered, unless the chain began with another engine.
     fn prove(self, receipts: Vec<Value>) -> Result<ProvenBlock, HistoryFault> {
         let number = self.number;
         ProvenBlock::new(self.block, receipts).map_err(|fault| match fault {
@@ -247,6 +249,7 @@ impl Fetched {
     }
 }
 
+/// Returns the number of a block, or `u64::MAX` if the block has no valid number.
 fn number_of(block: &Block) -> u64 {
     let number = block
         .get("number")
@@ -256,36 +259,37 @@ fn number_of(block: &Block) -> u64 {
 
 fn next_group(
     blocks: &mut impl Iterator<Item = (u64, anyhow::Result<Block>)>,
-) -> anyhow::Result<Vec<Fetched>> {
+) -> anyhow::Result<Vec<FetchedBlock>> {
     let mut group = Vec::new();
     let mut transactions = 0;
-    while group.len() < GROUP_BLOCKS
-        && transactions < GROUP_TRANSACTIONS
+    while group.len() < MAX_GROUP_BLOCKS
+        && transactions < MAX_GROUP_TRANSACTIONS
         && let Some((number, block)) = blocks.next()
     {
-        let fetched = Fetched::new(number, block?)?;
+        let fetched = FetchedBlock::new(number, block?)?;
         transactions += fetched.transaction_hashes.len();
         group.push(fetched);
     }
     Ok(group)
 }
 
-fn receipts_by_block(node: &OldNode, group: &[Fetched]) -> anyhow::Result<Vec<Vec<Value>>> {
-    let is_busy = |fetched: &Fetched| !fetched.transaction_hashes.is_empty();
-    let busy = group.iter().filter(|fetched| is_busy(fetched));
+fn receipts_by_block(node: &OldNode, group: &[FetchedBlock]) -> anyhow::Result<Vec<Vec<Value>>> {
+    // Only blocks with transactions have receipts to ask for.
+    let has_transactions = |fetched: &FetchedBlock| !fetched.transaction_hashes.is_empty();
+    let non_empty_blocks = group.iter().filter(|fetched| has_transactions(fetched));
     let mut answers = node.batch(
         BLOCK_RECEIPTS,
-        busy.map(|fetched| json!([U64::from(fetched.number)])),
+        non_empty_blocks.map(|fetched| json!([U64::from(fetched.number)])),
     );
 
     let of_block = |fetched| {
-        let answer = is_busy(fetched).then(|| answers.next()).flatten();
+        let answer = has_transactions(fetched).then(|| answers.next()).flatten();
         answer.unwrap_or_else(|| Ok(Vec::new()))
     };
     group.iter().map(of_block).collect()
 }
 
-fn receipts_by_hash(node: &OldNode, group: &[Fetched]) -> anyhow::Result<Vec<Vec<Value>>> {
+fn receipts_by_hash(node: &OldNode, group: &[FetchedBlock]) -> anyhow::Result<Vec<Vec<Value>>> {
     let hashes = group.iter().flat_map(|fetched| &fetched.transaction_hashes);
     let params = hashes.map(|hash| json!([hash]));
     let mut answers = node.batch::<Option<Value>>("eth_getTransactionReceipt", params);

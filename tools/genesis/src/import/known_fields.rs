@@ -1,7 +1,7 @@
 //! Why a setting that was not translated has no counterpart.
 //!
-//! A setting counts as harmless only if its own name is listed here. Its place proves nothing: Besu
-//! keeps a cap on the gas of transactions among the settings of its consensus engine.
+//! A setting counts as harmless only if its own name is listed here. Its section proves nothing:
+//! Besu keeps a cap on the gas of transactions among the settings of its consensus engine.
 
 use super::{fields::Field, report::Reason, translate::HEADER};
 
@@ -10,7 +10,7 @@ const FORKS: &str = "arrowglacier berlin bpo1 bpo2 bpo3 bpo4 bpo5 byzantium canc
     constantinoplefix daofork durango eip150 eip155 eip158 etna grayglacier homestead istanbul london \
     maxcodesizechange mergenetsplit muirglacier osaka petersburg prague qip714 shanghai subnetevm yolov3";
 
-/// The endings of those fields.
+/// The endings that turn a fork's name into the name of a field, as in `londonblock`.
 const FORK_ENDINGS: [&str; 5] = ["block", "time", "timestamp", "hash", "support"];
 
 /// The further forks of Polygon Edge.
@@ -39,8 +39,8 @@ const ENGINE_SECTIONS: [&str; 7] = [
     ".transitions.",
 ];
 
-/// Settings in those sections that concern only the agreement on blocks, and the sections' own
-/// names, which stand for an empty one.
+/// Settings in [`ENGINE_SECTIONS`] that concern only the agreement on blocks. The sections' own
+/// names are listed too, because an empty section appears as a setting with that name.
 const CONSENSUS: &str = "2fplus1enabled algorithm allowedfutureblocktime blocktimedrift blocktrackerpollinterval \
     ceil2nby3block clique dev duplicatemessagelimit epoch epochlength epochsize ethash fixeddifficulty \
     futuremessageslimit futuremessagesmaxdistance gossipedhistorylimit ibft ibft2 istanbul maxrequesttimeoutseconds \
@@ -52,7 +52,8 @@ const CONSENSUS: &str = "2fplus1enabled algorithm allowedfutureblocktime blockti
 const FEES: &str = "basefee basefeechangedenom basefeechangedenominator basefeeem basefeepergas blockgascoststep \
     burncontractdestinationaddress enablegaspriceblock gaspriceenabled maxblockgascost minbasefee minblockgascost targetgas";
 
-/// Parts of the keys of precompiles and bridges. Their reason is a warning, so a part is enough.
+/// Parts of the keys of precompiles and bridges. A partial match is enough, because these settings
+/// are reported with a warning and never count as harmless.
 const PRECOMPILES: [&str; 6] = [
     "bridge",
     "precompile",
@@ -62,7 +63,7 @@ const PRECOMPILES: [&str; 6] = [
     "tokenconfig",
 ];
 
-/// The same for private transactions.
+/// Parts of the keys of private transactions, which are matched like [`PRECOMPILES`].
 const PRIVACY: [&str; 3] = ["privacy", ".ismps", ".mpsblock"];
 
 fn is_listed(list: &str, name: &str) -> bool {
@@ -78,10 +79,11 @@ fn is_fork(key: &str) -> bool {
         return key == ".params.forks";
     };
 
-    let mut forks = FORK_ENDINGS
-        .iter()
-        .filter_map(|ending| name.strip_suffix(ending));
-    name.starts_with("blobschedule") || forks.any(|fork| is_listed(FORKS, fork))
+    name.starts_with("blobschedule")
+        || FORK_ENDINGS
+            .iter()
+            .filter_map(|ending| name.strip_suffix(ending))
+            .any(|fork| is_listed(FORKS, fork))
 }
 
 /// Returns why a setting has no counterpart; [`Reason::Unknown`] if that is not known.

@@ -1,4 +1,5 @@
-//! A blocking JSON-RPC client for a node of the old chain. `genesis verify` asks the new chain with it too.
+//! A blocking JSON-RPC client for a node of the old chain. `genesis verify` also uses this client
+//! to query the new chain.
 
 mod connection;
 mod pacing;
@@ -36,12 +37,12 @@ use super::{
 
 /// How long a request is retried: enough for a node to restart, and for a rate limit per minute.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(300);
-/// The same for the first call, whose failure more likely means a wrong URL.
+/// How long the first call is retried. Its failure more likely means a wrong URL than an outage.
 const FIRST_RETRY_TIMEOUT: Duration = Duration::from_secs(3);
-/// Delays from this length on are announced.
-const NOTABLE_DELAY: Duration = Duration::from_secs(3);
+/// A retry is announced to the user if its delay is at least this long.
+const MIN_ANNOUNCED_DELAY: Duration = Duration::from_secs(3);
 /// Most calls in one batch. By default geth takes 1,000, and Besu 1,024.
-const BATCH_CALLS: usize = 256;
+const MAX_BATCH_CALLS: usize = 256;
 const GET_BLOCK: &str = "eth_getBlockByNumber";
 
 /// Why a block is not the end of the old chain.
@@ -68,7 +69,7 @@ pub(crate) struct OldNode {
     transport: Transport,
     runtime: Runtime,
     batch_size: Mutex<PageSize>,
-    /// The bar that notes must not overwrite.
+    /// The progress bar, which is suspended while a retry is announced so that it stays intact.
     progress: ProgressBar,
     pub(crate) chain_id: u64,
 }
@@ -89,18 +90,25 @@ impl OldNode {
             runtime: runtime::Builder::new_current_thread()
                 .enable_all()
                 .build()?,
-            batch_size: Mutex::new(PageSize::new(BATCH_CALLS)),
+            batch_size: Mutex::new(PageSize::new(MAX_BATCH_CALLS)),
             progress: progress.clone(),
             chain_id: 0,
         };
+
         let mut retries = node.retries();
         let chain_id = loop {
-            match node.call::<U64>("eth_chainId", &json!([]), Limits::FIRST) {
-                Err(error) if error.is_rate_limit() => retries.wait(error, RETRY_TIMEOUT),
-                Err(error) => retries.wait(error, FIRST_RETRY_TIMEOUT),
+            let error = match node.call::<U64>("eth_chainId", &json!([]), Limits::FIRST) {
                 Ok(id) => break id.to(),
-            }
-            .with_context(|| format!("{flag} needs the HTTP JSON-RPC port of a running node"))?;
+                Err(error) => error,
+            };
+            let timeout = if error.is_rate_limit() {
+                RETRY_TIMEOUT
+            } else {
+                FIRST_RETRY_TIMEOUT
+            };
+            retries.wait(error, timeout).with_context(|| {
+                format!("{flag} needs the HTTP JSON-RPC port of a running node")
+            })?;
         };
         node.chain_id = chain_id;
         Ok(node)
@@ -110,7 +118,7 @@ impl OldNode {
         Retries {
             node: self,
             backoff: Backoff::new(),
-            first_failure: None,
+            first_failure_at: None,
         }
     }
 
@@ -134,7 +142,8 @@ impl OldNode {
         self.page(method, &mut PageSize::new(1), |_| params.clone())
     }
 
-    /// As [`Self::get`], but fails at once where the node may have found the request too large.
+    /// Calls a method like [`Self::get`], but does not retry if the request may have been too large
+    /// for the node.
     pub(super) fn try_large<T: DeserializeOwned>(
         &self,
         method: &'static str,
@@ -149,7 +158,8 @@ impl OldNode {
         }
     }
 
-    /// As [`Self::get`], with `params` for a number of items, which shrinks while the node fails under it.
+    /// Fetches one page, with retries like [`Self::get`]. `params` builds the parameters for a
+    /// given number of items. That number shrinks while the request overloads the node.
     pub(super) fn page<T: DeserializeOwned>(
         &self,
         method: &'static str,
@@ -163,6 +173,7 @@ impl OldNode {
                 1 => Limits::WHOLE,
                 _ => Limits::DIVISIBLE,
             };
+
             match self.call(method, &params(items), limits) {
                 Ok(page) => {
                     size.note_success();
@@ -174,22 +185,29 @@ impl OldNode {
         }
     }
 
-    /// Calls a method with each of the parameters, in batches that are sent as their results are taken. A call that fails in
-    /// its batch is repeated alone, because nodes limit the length, size and time of a batch.
+    /// Calls a method once for each of the parameters. The calls are sent in batches, lazily, as
+    /// the iterator is consumed. A call that fails in its batch is repeated alone, because nodes
+    /// limit the length, size and duration of a batch.
     pub(crate) fn batch<T: DeserializeOwned>(
         &self,
         method: &'static str,
         params: impl IntoIterator<Item = Value>,
     ) -> impl Iterator<Item = anyhow::Result<T>> {
         let mut params = params.into_iter();
-        let (mut waiting, mut outcomes) = (VecDeque::new(), VecDeque::new());
+        // The parameters whose results have not been yielded, and the outcomes of the first ones.
+        let mut pending_params = VecDeque::new();
+        let mut outcomes = VecDeque::new();
+
         iter::from_fn(move || {
             if outcomes.is_empty() {
-                let room = BATCH_CALLS - waiting.len();
-                waiting.extend(params.by_ref().take(room));
-                outcomes = self.send_batch(method, waiting.make_contiguous()).into();
+                let room = MAX_BATCH_CALLS - pending_params.len();
+                pending_params.extend(params.by_ref().take(room));
+                outcomes = self
+                    .send_batch(method, pending_params.make_contiguous())
+                    .into();
             }
-            let params = waiting.pop_front()?;
+
+            let params = pending_params.pop_front()?;
             Some(match outcomes.pop_front() {
                 Some(Ok(json)) => self.transport.parse(json.get().as_bytes()).context(method),
                 _ => self.get(method, &params),
@@ -197,7 +215,8 @@ impl OldNode {
         })
     }
 
-    /// Returns the outcomes of as many of the first calls as the node takes in a batch; none if it takes no batch now.
+    /// Sends as many of the first calls as the node accepts in one batch, and returns their
+    /// outcomes. Returns no outcomes if the batch would have fewer than two calls.
     fn send_batch(&self, method: &str, params: &[Value]) -> Vec<Outcome> {
         loop {
             let calls = self.batch_size.lock().get().min(params.len());
@@ -205,14 +224,20 @@ impl OldNode {
                 self.batch_size.lock().note_success();
                 return Vec::new();
             }
+
+            // Shrink a failed batch instead of waiting, and leave back-off to single calls. Besu's
+            // error for a batch that is too long has the same code as a rate limit.
             let batch = self.transport.batch(method, &params[..calls]);
-            // Besu's error for a long batch has the code of a rate limit, so waiting is left to single calls.
             let Ok(outcomes) = self.runtime.block_on(batch) else {
                 self.batch_size.lock().shrink_below(calls);
                 continue;
             };
-            let mut errors = outcomes.iter().filter_map(|outcome| outcome.as_ref().err());
-            if errors.any(|error| error.is_overload() || error.is_rate_limit()) {
+
+            let is_overloaded = outcomes
+                .iter()
+                .filter_map(|outcome| outcome.as_ref().err())
+                .any(|error| error.is_overload() || error.is_rate_limit());
+            if is_overloaded {
                 self.batch_size.lock().shrink_below(calls);
             } else {
                 self.batch_size.lock().note_success();
@@ -225,7 +250,7 @@ impl OldNode {
         Ok(self.get::<U64>("eth_blockNumber", &json!([]))?.to())
     }
 
-    /// Returns the blocks at these heights, which it fetches as they are taken.
+    /// Returns the blocks at these heights, fetching them as the iterator is consumed.
     pub(super) fn blocks(
         &self,
         heights: RangeInclusive<u64>,
@@ -233,7 +258,7 @@ impl OldNode {
         self.blocks_as(heights, false, OldBlock::number)
     }
 
-    /// As [`Self::blocks`], in another form.
+    /// Returns blocks like [`Self::blocks`], but parsed as `T`. `number` reads a block's height.
     pub(super) fn blocks_as<T: DeserializeOwned>(
         &self,
         heights: RangeInclusive<u64>,
@@ -264,10 +289,13 @@ impl OldNode {
         if head > height {
             return Err(HeadFault::Missing(head).into());
         }
-        // An Axolotl chain has the hashes in its state, also those from before its origin.
-        let blocks = self.blocks(oldest_readable(head)..=head);
-        let blocks = blocks.skip_while(|block| block.as_ref().is_err_and(is_not_held));
-        let blocks = blocks.collect::<anyhow::Result<Vec<_>>>()?;
+
+        // An Axolotl node may not hold the oldest of these blocks. They can be skipped, because its
+        // state has their hashes, including those from before the chain's origin.
+        let blocks = self
+            .blocks(oldest_readable(head)..=head)
+            .skip_while(|block| block.as_ref().is_err_and(is_not_held))
+            .collect::<anyhow::Result<Vec<_>>>()?;
         let oldest = blocks.first().ok_or(HeadFault::Missing(head))?.number();
         Ok(Ancestry::of_blocks(&blocks, oldest, head)?)
     }
@@ -278,7 +306,8 @@ impl OldNode {
         Ok(block.is_some_and(|block| block.hash == hash))
     }
 
-    /// Returns whether the node still serves the state of a block. After pruning, clients answer with an error or `null`.
+    /// Returns whether the node still serves the state of a block. After pruning, clients answer
+    /// with an error or `null`.
     pub(crate) fn has_state(&self, height: u64) -> anyhow::Result<bool> {
         let params = json!([Address::ZERO, U64::from(height)]);
         match self.get::<U256>("eth_getBalance", &params) {
@@ -356,31 +385,35 @@ impl OldNode {
 struct Retries<'a> {
     node: &'a OldNode,
     backoff: Backoff,
-    first_failure: Option<Instant>,
+    first_failure_at: Option<Instant>,
 }
 
 impl Retries<'_> {
-    /// Waits before the next attempt. Returns the error if it is permanent, or if the attempts have failed for `timeout`.
+    /// Waits before the next attempt. Returns the error instead if it is permanent, or if the
+    /// attempts have been failing for `timeout`.
     fn wait(&mut self, error: CallError, timeout: Duration) -> Result<(), CallError> {
         let failing_for = self
-            .first_failure
+            .first_failure_at
             .get_or_insert_with(Instant::now)
             .elapsed();
         if !error.is_transient() || failing_for >= timeout {
             return Err(error);
         }
+
         let delay = self.backoff.delay(error.retry_after());
-        if delay >= NOTABLE_DELAY {
+        if delay >= MIN_ANNOUNCED_DELAY {
             let text = format!("Retrying in {} s: {error}", delay.as_secs());
             self.node.progress.suspend(|| output::note(&text));
         }
+
         let runtime = &self.node.runtime;
         runtime.block_on(async { tokio::time::sleep(delay).await });
         Ok(())
     }
 }
 
-/// Returns whether the node did not recover in time. No other way to its state would work either.
+/// Returns whether an error is a transient failure that outlasted all retries. Another download
+/// method would then fail too.
 pub(super) fn is_outage(error: &anyhow::Error) -> bool {
     error.downcast_ref().is_some_and(CallError::is_transient)
 }
@@ -390,6 +423,7 @@ pub(crate) fn is_unsupported(error: &anyhow::Error) -> bool {
     error.is::<CallError>() && !is_outage(error)
 }
 
+/// Returns whether an Axolotl node answered that it does not hold the requested block.
 fn is_not_held(error: &anyhow::Error) -> bool {
     matches!(error.downcast_ref(), Some(CallError::Refused { reason: Some(code), .. }) if code == "block_not_held")
 }

@@ -1,7 +1,8 @@
 //! Continues an Axolotl chain from its own genesis and a dump of its state.
 //!
-//! The accounts stay as they are, so a genesis at height 0 has the dump's state root. The exception is the account with the
-//! schedules of forks and parameters: it holds heights of the old chain, and no genesis may have it. Its values become settings.
+//! The accounts stay as they are, so a genesis at height 0 has the dump's state root. The exception
+//! is the account with the schedules of forks and parameters: it holds heights of the old chain,
+//! and no genesis may contain it. Its values become settings of the new genesis.
 
 use alloy_primitives::{B256, U256, keccak256};
 use anyhow::ensure;
@@ -20,12 +21,12 @@ use super::{
     allow_lists::AllowLists,
     fields::SettingFault,
     report::{Reason, Report},
-    translate::{Client, HEADER, Translation, begin_at_floor},
+    translate::{Client, HEADER, Translation, set_initial_base_fee},
 };
 use crate::parameters;
 
 /// Fields of the `axolotl` object that say who ran the old chain.
-const GOVERNANCE: [&str; 7] = [
+const GOVERNANCE_FIELDS: [&str; 7] = [
     "validators",
     "owners",
     "faultModel",
@@ -34,23 +35,25 @@ const GOVERNANCE: [&str; 7] = [
     "offlineKeys",
     "changeDelayMs",
 ];
-/// Slots of the schedules: one for forks, eleven for parameters.
+/// The number of storage slots that the schedules take: one for forks, eleven for parameters.
 pub(super) const SCHEDULE_SLOTS: u8 = 12;
 
-/// Returns whether a genesis is one of Axolotl.
+/// Returns whether a genesis was written for Axolotl, and not for another client.
 pub(super) fn is_own(document: &Map<String, Value>) -> bool {
     ["axolotl", "config"]
         .into_iter()
         .all(|name| document.get(name).is_some_and(Value::is_object))
 }
 
-/// Returns the settings of a genesis for which [`is_own`] holds, without its keys and its header.
+/// Returns the settings of an Axolotl genesis (see [`is_own`]), without its accounts, its header
+/// and the keys that governed the old chain.
 pub(super) fn translate(
     mut document: Map<String, Value>,
     options: &Options,
 ) -> Result<Translation, SettingFault> {
     let mut report = Report::default();
     report.client = Some(Client::Axolotl);
+
     document.retain(|name, _| {
         let reason = match format!(".{}", name.to_ascii_lowercase()).as_str() {
             ".alloc" => Reason::Dumped,
@@ -61,33 +64,38 @@ pub(super) fn translate(
         report.unsupported(name, reason);
         false
     });
+
     if let Some(Value::Object(axolotl)) = document.get_mut("axolotl") {
-        let is_formed = axolotl.contains_key("validators");
+        let has_validators = axolotl.contains_key("validators");
         let Value::Object(timing) = axolotl.entry("timing").or_insert_with(|| json!({})) else {
             return Err(SettingFault::Form {
                 path: "axolotl.timing".to_owned(),
                 expected: "an object",
             });
         };
-        if is_formed {
-            // Without the field a genesis has no such veto, but a template gets the default.
+        if has_validators {
+            // A genesis without this field has no exit veto, but a template without it gets the
+            // default. An explicit `null` keeps the old chain's behaviour.
             timing.entry("exitVetoMs").or_insert(Value::Null);
         }
+
         if axolotl.remove(DEVELOPMENT_MODE_FIELD).is_some() {
             let path = format!("axolotl.{DEVELOPMENT_MODE_FIELD}");
             report.unsupported(&path, Reason::DevelopmentMode);
         }
-        for name in GOVERNANCE {
+        for name in GOVERNANCE_FIELDS {
             if axolotl.remove(name).is_some() {
                 report.unsupported(&format!("axolotl.{name}"), Reason::Governance);
             }
         }
     }
+
     for name in ["gasLimit", "axolotl"] {
         if let Some(value) = document.get(name) {
             report.translated(name, None, name, value.clone(), None);
         }
     }
+
     let translation = Translation {
         settings: Value::Object(document),
         allow_lists: AllowLists::default(),
@@ -101,7 +109,7 @@ pub(super) fn translate(
 pub(super) struct SystemAccounts {
     schedules: StateDiff,
     has_unknown_slots: bool,
-    /// Whether the permissions contract is among them.
+    /// Whether the permissions contract is among the accounts.
     pub(super) has_roles: bool,
 }
 
@@ -116,7 +124,8 @@ impl SystemAccounts {
         }
     }
 
-    /// Adds to the settings what records changed since the genesis, unless a flag sets it. `spec` follows from those settings.
+    /// Updates `settings` with the forks and parameters that epoch records changed since the old
+    /// genesis, except for fields that a flag sets. `spec` is the one built from `settings`.
     pub(super) fn apply(
         &self,
         spec: &ChainSpec,
@@ -131,14 +140,18 @@ impl SystemAccounts {
                     .to_owned()
             )
         );
+
         let state = MemoryState::from_diff(&self.schedules);
         let head = Height(options.at_block.unwrap_or(u64::MAX));
-        let (forks, schedule) = (fork_schedule(&state)?, params_schedule(spec, &state)?);
-        let (fork, params) = (forks.at(head), schedule.at(head));
+        let forks = fork_schedule(&state)?;
+        let schedule = params_schedule(spec, &state)?;
+        let fork = forks.at(head);
+        let params = schedule.at(head);
         ensure!(
             fork <= Fork::OSAKA && !self.has_unknown_slots,
             "the dump has forks or parameters that this release does not know; import it with a newer one"
         );
+
         for (name, height) in [
             ("fork", forks.next_activation.map(|next| next.height)),
             (
@@ -148,22 +161,25 @@ impl SystemAccounts {
         ] {
             let Some(height) = height else { continue };
             let change = format!("{name} scheduled for block {}", height.0);
-            match height <= head {
-                true => report.differs(&change, Reason::FromBlockZero),
-                false => report.unsupported(&change, Reason::NotReached),
+            if height <= head {
+                report.differs(&change, Reason::FromBlockZero);
+            } else {
+                report.unsupported(&change, Reason::NotReached);
             }
         }
+
         let mut changes = Vec::new();
         if has_params_record(&state)? {
-            let before = fields_of(&spec.genesis_params());
-            // `spec` lacks the rules of the settings, so their removal would pass for no change.
+            let genesis_fields = fields_of(&spec.genesis_params());
+            // `spec` lacks the account rules that `settings` name, so the comparison below would
+            // not notice that a record removed them.
             if params.account_rules.is_none() && !settings["axolotl"]["accountRules"].is_null() {
                 changes.push((parameters::ACCOUNT_RULES, Value::Null));
             }
             changes.extend(
                 fields_of(&params)
                     .into_iter()
-                    .filter(|field| !before.contains(field)),
+                    .filter(|field| !genesis_fields.contains(field)),
             );
         }
         if fork == Fork::OSAKA {
@@ -173,14 +189,16 @@ impl SystemAccounts {
         if self.has_roles || params.requires_account_roles {
             changes.push(("axolotl.permissions", json!(true)));
         }
+
         for (field, value) in changes {
-            if options.assignments.iter().all(|given| given.field != field) {
+            let is_set_by_flag = options.assignments.iter().any(|given| given.field == field);
+            if !is_set_by_flag {
                 report.supersede(field);
                 report.translated("the dump's state", None, field, value.clone(), None);
                 parameters::set(settings, field, value);
             }
         }
-        begin_at_floor(settings);
+        set_initial_base_fee(settings);
         Ok(())
     }
 }

@@ -1,4 +1,5 @@
-//! Reads a foreign genesis or a state dump as a stream. Only one account without its storage is in memory at a time.
+//! Reads a foreign genesis or a state dump as a stream. Only one account, without its storage, is
+//! in memory at a time.
 //!
 //! | Source | Form |
 //! |---|---|
@@ -32,33 +33,36 @@ use super::{
     format::FOREIGN_STATE,
 };
 
-/// Longest part of a file that a message quotes, characters.
-const QUOTED_CHARS: usize = 200;
-/// How geth begins the name of an account that it knows by its hash only.
+/// The most characters of a file that an error message quotes.
+const MAX_QUOTED_CHARS: usize = 200;
+/// The prefix with which geth lists an account when it knows only the hash of the address.
 pub(super) const HASHED_ADDRESS: &str = "pre(";
 /// Hexadecimal digits of an address.
 const ADDRESS_DIGITS: usize = 40;
-/// Beginnings of gzip data: as it is, and as `anvil_dumpState` returns it.
-const GZIP: [&[u8]; 3] = [b"\x1f\x8b", b"0x1f8b", b"\"0x1f8b"];
+/// The first bytes of gzip data: raw, and hex-encoded as `anvil_dumpState` returns it.
+const GZIP_PREFIXES: [&[u8]; 3] = [b"\x1f\x8b", b"0x1f8b", b"\"0x1f8b"];
 /// Fields of an account that are read, in lower case.
-const FIELDS: [&str; 8] = [
+const ACCOUNT_FIELDS: [&str; 8] = [
     "address", "balance", "code", "codehash", "key", "next", "nonce", "root",
 ];
 
-/// Returns the fields of a genesis, with `true` for `alloc`. Its accounts go to `accounts`; where a dump replaces them, only their
-/// code is inspected. Of two `alloc`, the one that the old client ignores has `false`.
+/// Returns the fields of a genesis, with `true` as a placeholder for the value of `alloc`.
+///
+/// The accounts go to `accounts`. If a dump replaces them, only their code is inspected. If the
+/// file has two `alloc` fields, the one that the old client ignores gets the value `false`.
 pub(super) fn genesis(
     file: impl Read,
     accounts: &mut Accounts,
     has_dump: bool,
 ) -> anyhow::Result<Map<String, Value>> {
-    let (mut pass, mut text) = Pass::open(file, accounts)?;
+    let (mut pass, mut text) = ReadPass::open(file, accounts)?;
     pass.keeps_accounts = !has_dump;
-    let read = Object(&mut pass, Kind::Genesis).deserialize(&mut text);
-    let mut fields = read
+    let parsed = ObjectVisitor(&mut pass, FileKind::Genesis).deserialize(&mut text);
+    let mut fields = parsed
         .and_then(|fields| text.end().map(|()| fields))
         .map_err(|error| pass.explain(&error))?;
-    if let Some(wrapped) = pass.wrapped
+
+    if let Some(wrapped) = pass.wrapped_accounts
         && choose_alloc(&mut fields) == AllocLocation::Wrapped
     {
         *pass.accounts = wrapped;
@@ -66,7 +70,7 @@ pub(super) fn genesis(
     Ok(fields)
 }
 
-/// Where an `alloc` is.
+/// The position of an `alloc` field in a genesis file.
 #[derive(PartialEq)]
 enum AllocLocation {
     Top,
@@ -74,137 +78,161 @@ enum AllocLocation {
     Wrapped,
 }
 
-/// Returns which `alloc` the old client reads in a file with a `genesis` object, and marks the other one.
+/// Returns which `alloc` the old client reads in a file with a `genesis` object, and sets the other
+/// `alloc` to `false`.
 fn choose_alloc(fields: &mut Map<String, Value>) -> AllocLocation {
     fn field<'a>(fields: &'a mut Map<String, Value>, wanted: &str) -> Option<&'a mut Value> {
-        let mut all = fields.iter_mut();
-        all.find_map(|(name, value)| name.eq_ignore_ascii_case(wanted).then_some(value))
+        fields
+            .iter_mut()
+            .find_map(|(name, value)| name.eq_ignore_ascii_case(wanted).then_some(value))
     }
-    let is_geths = field(fields, "config").is_some() && field(fields, "alloc").is_some();
-    let (place, other) = match is_geths {
-        true => (
-            AllocLocation::Top,
-            field(fields, "genesis").and_then(Value::as_object_mut),
-        ),
-        false => (AllocLocation::Wrapped, Some(fields)),
+
+    let has_geth_layout = field(fields, "config").is_some() && field(fields, "alloc").is_some();
+    let (location, other_object) = if has_geth_layout {
+        let wrapped = field(fields, "genesis").and_then(Value::as_object_mut);
+        (AllocLocation::Top, wrapped)
+    } else {
+        (AllocLocation::Wrapped, Some(fields))
     };
-    if let Some(ignored) = other.and_then(|other| field(other, "alloc")) {
-        *ignored = Value::Bool(false);
+
+    if let Some(ignored_alloc) = other_object.and_then(|object| field(object, "alloc")) {
+        *ignored_alloc = Value::Bool(false);
     }
-    place
+    location
 }
 
 /// Reads the accounts of a dump, and returns its state root if it has one.
 pub(super) fn dump(file: impl Read, accounts: &mut Accounts) -> anyhow::Result<Option<B256>> {
-    let (mut pass, mut text) = Pass::open(file, accounts)?;
-    let mut head = pass.page(&mut text)?;
-    let root = head.get("root").and_then(Value::as_str).map(word_of_text);
+    let (mut pass, mut text) = ReadPass::open(file, accounts)?;
+    let mut page = pass.read_page(&mut text)?;
+    let root = page.get("root").and_then(Value::as_str).map(word_of_text);
     let root = root
         .transpose()
         .context("`root`")?
         .filter(|root| !root.is_zero());
-    // Only the root shows whether lines or pages are missing.
-    if head.contains_key("accounts") {
-        while head.get("next").is_some_and(|next| !next.is_null()) {
+
+    // The accounts are in one object, or in several pages. Pages need a root, as do the lines
+    // below, because only the root shows whether some are missing.
+    if page.contains_key("accounts") {
+        while page.get("next").is_some_and(|next| !next.is_null()) {
             if root.is_none() || !pass.has_more(&mut text)? {
                 return Err(StateFault::Paged.into());
             }
-            head = pass.page(&mut text)?;
+            page = pass.read_page(&mut text)?;
         }
         text.end().map_err(|error| pass.explain(&error))?;
         return Ok(root);
     }
-    if root.is_none() || head.keys().any(|name| name != "root" && name != "head") {
+
+    // Otherwise the first object must be a header line, followed by one line for each account.
+    let is_header_line = root.is_some() && page.keys().all(|name| name == "root" || name == "head");
+    if !is_header_line {
         return Err(StateFault::NoDump.into());
     }
     while pass.has_more(&mut text)? {
-        let read = Account(&mut pass, None).deserialize(&mut text);
-        read.map_err(|error| pass.explain(&error))?;
+        let parsed = AccountVisitor(&mut pass, None).deserialize(&mut text);
+        parsed.map_err(|error| pass.explain(&error))?;
     }
     Ok(root)
 }
 
-type Text<R> = serde_json::Deserializer<IoRead<Metered<R>>>;
+type JsonStream<R> = serde_json::Deserializer<IoRead<Metered<R>>>;
 
-struct Pass<'a> {
+/// The state of one pass over a file, which all the visitors share.
+struct ReadPass<'a> {
+    /// Limits the bytes of each entry, such as an account or a slot.
     meter: Rc<Meter>,
     accounts: &'a mut Accounts,
     keeps_accounts: bool,
     /// The accounts in the object `genesis`, if there is one.
-    wrapped: Option<Accounts>,
-    /// What ended the parser, if the text itself is JSON.
+    wrapped_accounts: Option<Accounts>,
+    /// Why a visitor stopped the parser, if the cause is the content and not the JSON syntax.
     fault: Option<StateFault>,
 }
 
-impl<'a> Pass<'a> {
+impl<'a> ReadPass<'a> {
     fn open<R: Read>(
         mut file: R,
         accounts: &'a mut Accounts,
-    ) -> anyhow::Result<(Self, Text<impl Read + use<R>>)> {
-        let mut first = Vec::new();
-        file.by_ref().take(8).read_to_end(&mut first)?;
-        if first.is_empty() {
+    ) -> anyhow::Result<(Self, JsonStream<impl Read + use<R>>)> {
+        let mut first_bytes = Vec::new();
+        file.by_ref().take(8).read_to_end(&mut first_bytes)?;
+        if first_bytes.is_empty() {
             return Err(StateFault::Empty.into());
         }
-        if GZIP.iter().any(|gzip| first.starts_with(gzip)) {
+        if GZIP_PREFIXES
+            .iter()
+            .any(|gzip| first_bytes.starts_with(gzip))
+        {
             return Err(StateFault::Compressed.into());
         }
-        // GoQuorum prints the value of a flag before its object.
-        if first.starts_with(b"false {") {
-            first.drain(..b"false".len());
+        // GoQuorum prints the value of a flag before the JSON object. Skip that value.
+        if first_bytes.starts_with(b"false {") {
+            first_bytes.drain(..b"false".len());
         }
-        let (meter, metered) = Meter::on(Cursor::new(first).chain(file));
+
+        let (meter, metered) = Meter::on(Cursor::new(first_bytes).chain(file));
         let pass = Self {
             meter,
             accounts,
             keeps_accounts: true,
-            wrapped: None,
+            wrapped_accounts: None,
             fault: None,
         };
         Ok((pass, serde_json::Deserializer::from_reader(metered)))
     }
 
     /// Reads an object of a dump, which may be the result of a JSON-RPC call.
-    fn page(&mut self, text: &mut Text<impl Read>) -> anyhow::Result<Map<String, Value>> {
-        let read = Object(self, Kind::Dump).deserialize(text);
-        let mut page = read.map_err(|error| self.explain(&error))?;
+    fn read_page(
+        &mut self,
+        text: &mut JsonStream<impl Read>,
+    ) -> anyhow::Result<Map<String, Value>> {
+        let parsed = ObjectVisitor(self, FileKind::Dump).deserialize(text);
+        let mut page = parsed.map_err(|error| self.explain(&error))?;
         Ok(match page.remove("result") {
             Some(Value::Object(result)) => result,
             _ => page,
         })
     }
 
-    /// Begins the next value at the top level, if there is one.
-    fn has_more(&mut self, text: &mut Text<impl Read>) -> anyhow::Result<bool> {
+    /// Returns whether another top-level value follows, and starts a new entry of the meter for it.
+    fn has_more(&mut self, text: &mut JsonStream<impl Read>) -> anyhow::Result<bool> {
         self.meter.next_entry();
         match text.end() {
             Ok(()) => Ok(false),
-            Err(more) if more.is_syntax() => Ok(true),
+            // `end` reports trailing input as a syntax error.
+            Err(error) if error.is_syntax() => Ok(true),
             Err(error) => Err(self.explain(&error)),
         }
     }
 
     /// Reads the account that is listed under `name`.
-    fn listed<'de, A: MapAccess<'de>>(&mut self, name: &str, map: &mut A) -> Result<(), A::Error> {
+    fn read_listed_account<'de, A: MapAccess<'de>>(
+        &mut self,
+        name: &str,
+        map: &mut A,
+    ) -> Result<(), A::Error> {
         let digits = hex_digits(name).unwrap_or(name);
         let is_short = (1..ADDRESS_DIGITS).contains(&digits.len());
-        let address = match name.starts_with(HASHED_ADDRESS) {
-            true => Err(StateFault::NoPreimage),
-            false if is_short => {
-                read_address(&format!("{digits:0>ADDRESS_DIGITS$}")).map_err(at(name))
-            }
-            false => read_address(name).map_err(at(name)),
+        let address = if name.starts_with(HASHED_ADDRESS) {
+            Err(StateFault::NoPreimage)
+        } else if is_short {
+            read_address(&format!("{digits:0>ADDRESS_DIGITS$}")).map_err(in_field(name))
+        } else {
+            read_address(name).map_err(in_field(name))
         };
         let address = self.check::<_, A::Error>(address)?;
+
         if is_short && self.keeps_accounts {
             self.accounts.note_short_address(name);
         }
-        map.next_value_seed(Account(self, Some(address)))?;
+        map.next_value_seed(AccountVisitor(self, Some(address)))?;
         self.meter.next_entry();
         Ok(())
     }
 
-    /// Ends the parser if there is a fault.
+    /// Turns a fault into a serde error, which stops the parser, and keeps the fault for
+    /// [`Self::explain`].
     fn check<T, E: Error>(&mut self, result: Result<T, StateFault>) -> Result<T, E> {
         result.map_err(|fault| {
             self.fault = Some(fault);
@@ -224,6 +252,7 @@ impl<'a> Pass<'a> {
         self.check(added)
     }
 
+    /// Turns an error of the parser into the fault behind it, with the line number.
     fn explain(&mut self, error: &serde_json::Error) -> anyhow::Error {
         let fault = match self.fault.take() {
             Some(fault) => fault,
@@ -242,10 +271,10 @@ impl<'a> Pass<'a> {
     }
 }
 
-/// Returns the beginning of a text from a file, without control characters.
+/// Returns the beginning of a text from a file, with `?` for all but printable ASCII characters.
 pub(super) fn quoted(text: &str) -> String {
-    let shown = text.chars().take(QUOTED_CHARS);
-    shown
+    text.chars()
+        .take(MAX_QUOTED_CHARS)
         .map(|c| {
             if c.is_ascii_graphic() || c == ' ' {
                 c
@@ -268,18 +297,19 @@ macro_rules! seeds {
         }
     )*};
 }
-seeds!(Object, Alloc, Account, Storage);
+seeds!(ObjectVisitor, AllocVisitor, AccountVisitor, StorageVisitor);
 
 #[derive(Clone, Copy)]
-enum Kind {
+enum FileKind {
     Genesis,
     Dump,
 }
 
-/// The first object of a file, or the one that it wraps. All its fields share the room of one entry.
-struct Object<'a, 'b>(&'a mut Pass<'b>, Kind);
+/// Visits the first object of a file, or an object that it wraps. The fields that are kept in
+/// memory share the size limit of one entry.
+struct ObjectVisitor<'a, 'b>(&'a mut ReadPass<'b>, FileKind);
 
-impl<'de> Visitor<'de> for Object<'_, '_> {
+impl<'de> Visitor<'de> for ObjectVisitor<'_, '_> {
     type Value = Map<String, Value>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -287,10 +317,13 @@ impl<'de> Visitor<'de> for Object<'_, '_> {
     }
 
     fn visit_str<E: Error>(self, hex: &str) -> Result<Self::Value, E> {
-        let is_gzip = GZIP.iter().any(|gzip| hex.as_bytes().starts_with(gzip));
-        match is_gzip {
-            true => self.0.check(Err(StateFault::Compressed)),
-            false => Err(E::custom("expected an object, not a string")),
+        let is_gzip = GZIP_PREFIXES
+            .iter()
+            .any(|gzip| hex.as_bytes().starts_with(gzip));
+        if is_gzip {
+            self.0.check(Err(StateFault::Compressed))
+        } else {
+            Err(E::custom("expected an object, not a string"))
         }
     }
 
@@ -300,33 +333,36 @@ impl<'de> Visitor<'de> for Object<'_, '_> {
         let mut fields = Map::new();
         while let Some(name) = next_name(&mut map, &fields)? {
             let value = match (kind, name.to_ascii_lowercase().as_str(), name.as_str()) {
-                (Kind::Genesis, "alloc", _) | (Kind::Dump, _, "accounts") => {
-                    meter.apart(|| map.next_value_seed(Alloc(pass)))?;
+                (FileKind::Genesis, "alloc", _) | (FileKind::Dump, _, "accounts") => {
+                    meter.apart(|| map.next_value_seed(AllocVisitor(pass)))?;
                     Value::Bool(true)
                 }
-                (Kind::Genesis, "genesis", _) => {
+                (FileKind::Genesis, "genesis", _) => {
+                    // Collect these accounts separately: which `alloc` counts is known only once
+                    // the whole file is read.
                     let empty = pass.accounts.another();
-                    let top = mem::replace(pass.accounts, empty);
-                    let wrapped = map.next_value_seed(Object(pass, kind))?;
-                    pass.wrapped = Some(mem::replace(pass.accounts, top));
+                    let top_level_accounts = mem::replace(pass.accounts, empty);
+                    let wrapped = map.next_value_seed(ObjectVisitor(pass, kind))?;
+                    pass.wrapped_accounts = Some(mem::replace(pass.accounts, top_level_accounts));
                     Value::Object(wrapped)
                 }
-                (Kind::Dump, _, "result") => {
-                    Value::Object(map.next_value_seed(Object(pass, kind))?)
+                (FileKind::Dump, _, "result") => {
+                    Value::Object(map.next_value_seed(ObjectVisitor(pass, kind))?)
                 }
-                (Kind::Dump, ..) if read_address(&name).is_ok() => {
-                    pass.listed(&name, &mut map)?;
+                // Foundry lists the accounts at the top level.
+                (FileKind::Dump, ..) if read_address(&name).is_ok() => {
+                    pass.read_listed_account(&name, &mut map)?;
                     fields.insert("accounts".to_owned(), Value::Bool(true));
                     continue;
                 }
-                (Kind::Genesis, lower, _) if FOREIGN_STATE.contains(&lower) => {
+                (FileKind::Genesis, lower, _) if FOREIGN_STATE.contains(&lower) => {
                     meter.apart(|| map.next_value::<IgnoredAny>())?;
                     Value::Bool(true)
                 }
-                (Kind::Genesis, ..) | (Kind::Dump, _, "root" | "next") => {
+                (FileKind::Genesis, ..) | (FileKind::Dump, _, "root" | "next") => {
                     next_value(&mut map, &name)?
                 }
-                (Kind::Dump, ..) => {
+                (FileKind::Dump, ..) => {
                     meter.apart(|| map.next_value::<IgnoredAny>())?;
                     Value::Null
                 }
@@ -337,21 +373,22 @@ impl<'de> Visitor<'de> for Object<'_, '_> {
     }
 }
 
+/// Reads the value of the field `name`, and refuses it if an object in it repeats a key.
 fn next_value<'de, A: MapAccess<'de>>(map: &mut A, name: &str) -> Result<Value, A::Error> {
     let raw: Box<RawValue> = map.next_value()?;
-    let wrong = |error| A::Error::custom(without_position(&error));
-    if let Some(path) = json::repeated_key(raw.get()).map_err(wrong)? {
+    let to_serde_error = |error| A::Error::custom(without_position(&error));
+    if let Some(path) = json::repeated_key(raw.get()).map_err(to_serde_error)? {
         return Err(A::Error::custom(format_args!(
             "the field `{name}.{path}` appears twice"
         )));
     }
-    json::from_slice(raw.get().as_bytes()).map_err(wrong)
+    json::from_slice(raw.get().as_bytes()).map_err(to_serde_error)
 }
 
-/// Accounts by address.
-struct Alloc<'a, 'b>(&'a mut Pass<'b>);
+/// Visits an object of accounts by address.
+struct AllocVisitor<'a, 'b>(&'a mut ReadPass<'b>);
 
-impl<'de> Visitor<'de> for Alloc<'_, '_> {
+impl<'de> Visitor<'de> for AllocVisitor<'_, '_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -365,23 +402,24 @@ impl<'de> Visitor<'de> for Alloc<'_, '_> {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
         self.0.meter.next_entry();
         while let Some(name) = map.next_key::<String>()? {
-            self.0.listed(&name, &mut map)?;
+            self.0.read_listed_account(&name, &mut map)?;
         }
         Ok(())
     }
 }
 
-fn at(field: &str) -> impl Fn(FieldFault) -> StateFault {
+/// Returns a function that attributes a fault to `field`.
+fn in_field(field: &str) -> impl Fn(FieldFault) -> StateFault {
     move |why| StateFault::Field {
         field: quoted(field),
         why: Box::new(why),
     }
 }
 
-/// One account, with the address under which it is listed.
-struct Account<'a, 'b>(&'a mut Pass<'b>, Option<Address>);
+/// Visits one account. The address is the key under which the account is listed, if any.
+struct AccountVisitor<'a, 'b>(&'a mut ReadPass<'b>, Option<Address>);
 
-impl<'de> Visitor<'de> for Account<'_, '_> {
+impl<'de> Visitor<'de> for AccountVisitor<'_, '_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -395,9 +433,9 @@ impl<'de> Visitor<'de> for Account<'_, '_> {
             let lower = name.to_ascii_lowercase();
             let value = if lower == "storage" {
                 let meter = Rc::clone(&pass.meter);
-                meter.apart(|| map.next_value_seed(Storage(pass)))?;
+                meter.apart(|| map.next_value_seed(StorageVisitor(pass)))?;
                 Value::Null
-            } else if FIELDS.contains(&lower.as_str()) {
+            } else if ACCOUNT_FIELDS.contains(&lower.as_str()) {
                 scalar(&map.next_value::<Box<RawValue>>()?)
             } else {
                 map.next_value::<IgnoredAny>()?;
@@ -413,7 +451,9 @@ impl<'de> Visitor<'de> for Account<'_, '_> {
                 )));
             }
         }
-        // A dump that was put together from traces may lack the permissioning contracts, which no transaction calls.
+
+        // Inspect the code even if a dump replaces this account. A dump that was assembled from
+        // traces may lack the permissioning contracts, because no transaction calls them.
         if !pass.keeps_accounts
             && let Ok(account) = account_of(address, &fields)
         {
@@ -421,9 +461,11 @@ impl<'de> Visitor<'de> for Account<'_, '_> {
                 .contracts
                 .inspect(account.address, &account.code);
         }
+
         pass.add(|accounts| {
             let account = account_of(address, &fields)?;
             let nonce = fields.get("nonce").and_then(Value::as_str);
+            // Up to 9, a nonce is the same in decimal and in hexadecimal.
             if account.nonce > 9 && nonce.and_then(hex_digits).is_none() {
                 accounts.decimal_nonce = Some(account.address);
             }
@@ -440,48 +482,62 @@ fn scalar(raw: &RawValue) -> Value {
     }
 }
 
+/// Builds an account from its fields, and checks address and code against the hashes among them.
 fn account_of(
-    listed: Option<Address>,
+    listed_address: Option<Address>,
     fields: &Map<String, Value>,
 ) -> Result<OldAccount, StateFault> {
-    let given = |name: &str| fields.get(name).and_then(Value::as_str);
-    if given("next").is_some() {
+    let text_field = |name: &str| fields.get(name).and_then(Value::as_str);
+    if text_field("next").is_some() {
         return Err(StateFault::Paged);
     }
-    let hash = |name: &str| given(name).map(word_of_text).transpose().map_err(at(name));
+
+    let hash = |name: &str| {
+        text_field(name)
+            .map(word_of_text)
+            .transpose()
+            .map_err(in_field(name))
+    };
     let number = |name: &str| {
         let value = fields.get(name).filter(|value| !value.is_null());
-        value.map_or(Ok(U256::ZERO), number_of).map_err(at(name))
+        value
+            .map_or(Ok(U256::ZERO), number_of)
+            .map_err(in_field(name))
     };
-    let named = given("address")
+
+    let address_field = text_field("address")
         .map(read_address)
         .transpose()
-        .map_err(at("address"))?;
+        .map_err(in_field("address"))?;
     let key = hash("key")?;
-    // GoQuorum and older releases of geth write the zero address, or none, both for that address and for an unknown one.
-    let address = listed.or(named).unwrap_or(Address::ZERO);
+    // GoQuorum and older releases of geth write the zero address, or none, both for the real zero
+    // address and for an unknown address. Only `key`, the address's hash, distinguishes the two.
+    let address = listed_address.or(address_field).unwrap_or(Address::ZERO);
     if key.is_some_and(|key| key != keccak256(address)) {
         return Err(StateFault::NoPreimage);
     }
-    let code = given("code").unwrap_or_default();
+
+    let code = text_field("code").unwrap_or_default();
     let code = hex::decode(hex_digits(code).unwrap_or(code));
-    let code = Bytes::from(code.map_err(|_| at("code")(FieldFault::NoBytes))?);
+    let code = Bytes::from(code.map_err(|_| in_field("code")(FieldFault::NoBytes))?);
     if hash("codehash")?.is_some_and(|hash| hash != keccak256(&code)) {
         return Err(StateFault::Code(address));
     }
+
     Ok(OldAccount {
         address,
-        nonce: u64::try_from(number("nonce")?).map_err(|_| at("nonce")(FieldFault::TooLarge))?,
+        nonce: u64::try_from(number("nonce")?)
+            .map_err(|_| in_field("nonce")(FieldFault::TooLarge))?,
         balance: number("balance")?,
         storage_root: hash("root")?,
         code,
     })
 }
 
-/// The storage of the account that is being read.
-struct Storage<'a, 'b>(&'a mut Pass<'b>);
+/// Visits the storage of the account that is being read.
+struct StorageVisitor<'a, 'b>(&'a mut ReadPass<'b>);
 
-impl<'de> Visitor<'de> for Storage<'_, '_> {
+impl<'de> Visitor<'de> for StorageVisitor<'_, '_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -495,8 +551,9 @@ impl<'de> Visitor<'de> for Storage<'_, '_> {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
         self.0.meter.next_entry();
         while let Some((slot, value)) = map.next_entry::<String, String>()? {
-            let read =
-                |hex: &str| word_of_text(hex).map_err(|why| at(&format!("storage.{slot}"))(why));
+            let read = |hex: &str| {
+                word_of_text(hex).map_err(|why| in_field(&format!("storage.{slot}"))(why))
+            };
             self.0
                 .add::<A::Error>(|accounts| accounts.add_slot(read(&slot)?, read(&value)?))?;
             self.0.meter.next_entry();

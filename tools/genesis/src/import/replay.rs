@@ -1,9 +1,11 @@
-//! Executes the old blocks from the old genesis under the old rules, to learn which accounts and slots exist.
+//! Executes the old blocks from the old genesis under the old rules, to learn which accounts and
+//! slots exist.
 //!
-//! A default node of Besu, GoQuorum or geth serves its blocks and the values at its head, but cannot list its keys. Nothing
-//! but keys leaves this module, and the head's state root proves that they are complete. So the executor need not be a
-//! consensus client: it believes the senders that the node names, and lends a sender the ether that it lacks. Each block's
-//! gas used is compared only to find a deviation early.
+//! A default node of Besu, GoQuorum or geth serves its blocks and the values at its head, but
+//! cannot list its keys. No state values leave this module, only keys, and the head's state root
+//! proves that the keys are complete. So the executor need not be a consensus client: it trusts the
+//! senders that the node names, and tops up a sender that lacks ether. Each block's gas used is
+//! compared only to find a deviation early.
 //!
 //! ```text
 //! node ──blocks, fetched by a thread──▶ executor ◀──▶ state on disk ──▶ keys
@@ -52,9 +54,10 @@ use super::{
     translate::Client,
 };
 
-/// Most work that a crash loses.
+/// The time between commits of the state, and so the most work that a crash loses.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(10);
-/// Size from which fetched blocks are handed to the executor. At most three such chunks are in memory.
+/// The size at which a chunk of fetched blocks is handed to the executor. At most three chunks are
+/// in memory.
 const CHUNK_BYTES: usize = 2 << 20;
 
 /// Why the blocks cannot be executed here.
@@ -67,11 +70,11 @@ pub(super) enum ReplayFault {
     #[error("the node does not serve its blocks with their transactions")]
     Blocks,
     #[error(
-        "old block {block} used {stated} gas, but {found} when the import executed it. {DIVERGED}"
+        "old block {block} used {stated} gas, but {found} when the import executed it. {DIVERGENCE_ADVICE}"
     )]
     GasUsed { block: u64, stated: u64, found: u64 },
     #[error(
-        "the import cannot execute transaction {transaction} of old block {block}: {why}. {DIVERGED}"
+        "the import cannot execute transaction {transaction} of old block {block}: {why}. {DIVERGENCE_ADVICE}"
     )]
     Invalid {
         block: u64,
@@ -80,11 +83,11 @@ pub(super) enum ReplayFault {
     },
 }
 
-const DIVERGED: &str = "Pass the genesis that the old nodes use, with all its accounts and forks. If the chain has rules or \
+const DIVERGENCE_ADVICE: &str = "Pass the genesis that the old nodes use, with all its accounts and forks. If the chain has rules or \
                         precompiles of its own, import from an archive node with traces (docs/migration.md)";
 
 impl ReplayFault {
-    /// Returns whether a block was executed, with another result than on the old chain.
+    /// Returns whether a block was executed, but with a different result than on the old chain.
     pub(super) fn is_divergence(&self) -> bool {
         matches!(self, Self::GasUsed { .. } | Self::Invalid { .. })
     }
@@ -94,39 +97,39 @@ impl ReplayFault {
 pub(super) struct Genesis {
     rules: Rules,
     accounts: Accounts,
-    /// Identifies the accounts, in any order and spelling.
+    /// Identifies the accounts, regardless of their order and formatting in the file.
     digest: B256,
 }
 
 impl Genesis {
-    /// Reads the file that `open` returns, twice.
+    /// Reads the file that `open` returns. It is read twice, because computing the digest consumes
+    /// the accounts.
     pub(super) fn read(
         open: impl Fn() -> anyhow::Result<Option<Input<'static>>>,
         scratch: &Path,
         progress: &ProgressBar,
     ) -> anyhow::Result<Self> {
         let read = || {
-            let (mut file, mut accounts) = (
-                open()?.ok_or(ReplayFault::NoGenesis)?,
-                Accounts::new(scratch),
-            );
+            let mut file = open()?.ok_or(ReplayFault::NoGenesis)?;
+            let mut accounts = Accounts::new(scratch);
             let document = reader::genesis(file.text(progress), &mut accounts, false);
-            anyhow::Ok((
-                document.map_err(|error| in_file(error, Some(&file.name)))?,
-                accounts,
-            ))
+            let document = document.map_err(|error| in_file(error, Some(&file.name)))?;
+            anyhow::Ok((document, accounts))
         };
+
         let (document, accounts) = read()?;
         ensure!(
             !own::is_own(&document),
             ReplayFault::Client(Client::Axolotl)
         );
         let rules = Rules::of(&Fields::of(document)?)?;
+
         let mut digest = B256::ZERO;
         accounts.for_each(|entry: Entry| {
             digest ^= entry.hash();
             Ok(())
         })?;
+
         Ok(Self {
             rules,
             accounts: read()?.1,
@@ -135,7 +138,7 @@ impl Genesis {
     }
 }
 
-/// What a replay found beside the keys.
+/// What a replay found besides the keys.
 pub(super) struct Findings {
     pub(super) comparison: Option<Comparison>,
     pub(super) first_transaction: Option<B256>,
@@ -148,12 +151,14 @@ pub(super) struct Replay<'a> {
     executor: Executor,
     progress: &'a ProgressBar,
     committed_at: Instant,
-    /// The file, until it has a block and so is worth keeping.
-    disposable: Option<PathBuf>,
+    /// The file to remove on drop. `None` once the file has a committed block, and so is worth
+    /// keeping.
+    disposable_file: Option<PathBuf>,
 }
 
 impl<'a> Replay<'a> {
-    /// Continues the replay at `path` if it can lead to the node's block `head`, or else starts one.
+    /// Continues the replay saved at `path` if it can lead to the node's block `head`. Otherwise
+    /// starts a new replay from the genesis.
     pub(super) fn open(
         node: &'a OldNode,
         genesis: Genesis,
@@ -161,15 +166,19 @@ impl<'a> Replay<'a> {
         head: u64,
         progress: &'a ProgressBar,
     ) -> anyhow::Result<Self> {
-        // The state is only a means to keys, so a damaged file is replaced.
-        let kept = Store::open::<Position>(path).ok().flatten();
-        let kept = kept.filter(|(_, position)| position.genesis == genesis.digest);
-        let (store, position, disposable) = match kept {
+        // The file serves only to find keys and can be rebuilt, so a damaged file is replaced.
+        let saved = Store::open::<Position>(path)
+            .ok()
+            .flatten()
+            .filter(|(_, position)| position.genesis == genesis.digest);
+        let (store, position, disposable_file) = match saved {
             Some((store, position)) if leads_to(node, &position, head, path)? => {
                 (store, position, None)
             }
             outdated => {
+                // Close the old file before it is replaced.
                 drop(outdated);
+
                 let mut store = Store::create(path)?;
                 let mut state = store.state()?;
                 genesis.accounts.for_each(|entry| Ok(state.add(entry)?))?;
@@ -177,13 +186,14 @@ impl<'a> Replay<'a> {
                 (store, Position::new(genesis.digest), Some(path.to_owned()))
             }
         };
+
         Ok(Self {
             node,
             store,
             executor: Executor::new(genesis.rules, node.chain_id, position),
             progress,
             committed_at: Instant::now(),
-            disposable,
+            disposable_file,
         })
     }
 
@@ -192,18 +202,22 @@ impl<'a> Replay<'a> {
         self.executor.position().height + 1
     }
 
-    /// Executes the blocks up to `head`. Those that may yet be replaced stay uncommitted, or their replacement would void the file.
+    /// Executes the blocks up to `head`. Blocks that a reorg may still replace stay uncommitted,
+    /// because such a reorg would otherwise make the whole file useless.
     pub(super) fn advance(&mut self, head: OldHead) -> anyhow::Result<()> {
-        let settled = match self.executor.rules().has_finality() {
-            true => head.number,
-            false => head.number.saturating_sub(REORG_DEPTH),
+        let settled_height = if self.executor.rules().has_finality() {
+            head.number
+        } else {
+            head.number.saturating_sub(REORG_DEPTH)
         };
-        let (node, heights) = (self.node, self.next_height()..=head.number);
+        let node = self.node;
+        let heights = self.next_height()..=head.number;
         begin(
             self.progress,
             "executing blocks",
             (head.number + 1).saturating_sub(self.next_height()),
         );
+
         thread::scope(|scope| {
             let (sender, chunks) = sync_channel(1);
             let fetcher = scope.spawn(move || fetch(node, heights, &sender));
@@ -212,15 +226,19 @@ impl<'a> Replay<'a> {
                 self.executor
                     .execute(&mut self.store.state()?, &block)
                     .with_context(|| format!("cannot replay block {number}"))?;
-                if number == settled
-                    || (number < settled && self.committed_at.elapsed() >= COMMIT_INTERVAL)
-                {
+
+                let is_commit_due = number == settled_height
+                    || (number < settled_height && self.committed_at.elapsed() >= COMMIT_INTERVAL);
+                if is_commit_due {
                     self.commit()?;
                 }
                 self.progress.inc(1);
             }
+
+            // If fetching failed, save the progress so that the next run continues from here.
             let fetched = fetcher.join().expect("the fetcher does not panic");
-            if fetched.is_err() && (1..settled).contains(&self.executor.position().height) {
+            let executed_height = self.executor.position().height;
+            if fetched.is_err() && (1..settled_height).contains(&executed_height) {
                 self.commit()?;
             }
             fetched
@@ -229,11 +247,12 @@ impl<'a> Replay<'a> {
 
     fn commit(&mut self) -> anyhow::Result<()> {
         self.store.commit(self.executor.position())?;
-        (self.committed_at, self.disposable) = (Instant::now(), None);
+        self.committed_at = Instant::now();
+        self.disposable_file = None;
         Ok(())
     }
 
-    /// Visits the keys of the state, and each account that a block paid outside of its transactions.
+    /// Visits the keys of the state, and each account that a block paid outside its transactions.
     pub(super) fn finish(
         mut self,
         visit: impl FnMut(Address, Option<B256>) -> Result<(), FileError>,
@@ -251,23 +270,26 @@ impl<'a> Replay<'a> {
 
 impl Drop for Replay<'_> {
     fn drop(&mut self) {
-        if let Some(path) = &self.disposable {
-            // A file that stays is replaced by the next run.
+        if let Some(path) = &self.disposable_file {
+            // Ignore a failure: the next run replaces a file that is left behind.
             let _ = fs::remove_file(path);
         }
     }
 }
 
-/// Returns whether the keys at `head` follow from a kept replay. Blocks without transactions remove no key.
-fn leads_to(node: &OldNode, kept: &Position, head: u64, path: &Path) -> anyhow::Result<bool> {
-    let (height, newest) = (kept.height, node.height()?);
+/// Returns whether the keys at `head` follow from a saved replay. The replay may be ahead of `head`
+/// by blocks without transactions, because such blocks remove no key.
+fn leads_to(node: &OldNode, saved: &Position, head: u64, path: &Path) -> anyhow::Result<bool> {
+    let height = saved.height;
+    let newest = node.height()?;
     if newest < height {
         bail!(
             "the node has only {newest} of the {height} blocks that were replayed before; let it sync, or remove {} to start over",
             path.display()
         );
     }
-    Ok(kept.last_busy_height <= head && node.has(height, kept.hash().unwrap_or_default())?)
+
+    Ok(saved.last_busy_height <= head && node.has(height, saved.hash().unwrap_or_default())?)
 }
 
 /// Sends the blocks at these heights in chunks, until the receiver is gone.
@@ -276,12 +298,13 @@ fn fetch(
     heights: RangeInclusive<u64>,
     chunks: &SyncSender<Vec<FullBlock>>,
 ) -> anyhow::Result<()> {
-    let (mut chunk, mut bytes) = (Vec::new(), 0);
+    let mut chunk = Vec::new();
+    let mut chunk_bytes = 0;
     let mut outcome = Ok(());
     for block in node.blocks_as(heights, true, FullBlock::number) {
         match block.and_then(|block| block.with_uncles(node)) {
             Ok(block) => {
-                bytes += block.bytes();
+                chunk_bytes += block.estimated_bytes();
                 chunk.push(block);
             }
             Err(error) => {
@@ -289,18 +312,25 @@ fn fetch(
                 break;
             }
         }
-        if bytes >= CHUNK_BYTES {
-            bytes = 0;
+
+        if chunk_bytes >= CHUNK_BYTES {
+            chunk_bytes = 0;
             if chunks.send(mem::take(&mut chunk)).is_err() {
                 return Ok(());
             }
         }
     }
-    // The executor has its own error if it is gone.
+
+    // Sending fails only if the executor has stopped, and then it reports its own error.
     let _ = chunks.send(chunk);
-    outcome.map_err(|error| match is_unsupported(&error) {
-        true => error.context(ReplayFault::Blocks),
-        false if error.is::<HeadFault>() => error.context("the import needs all blocks"),
-        false => error,
+
+    outcome.map_err(|error| {
+        if is_unsupported(&error) {
+            error.context(ReplayFault::Blocks)
+        } else if error.is::<HeadFault>() {
+            error.context("the import needs all blocks")
+        } else {
+            error
+        }
     })
 }

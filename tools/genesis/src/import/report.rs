@@ -1,4 +1,4 @@
-//! What became of each field of the old genesis.
+//! The report of an import: what became of each field of the old genesis, and of its accounts.
 
 use std::fmt;
 
@@ -11,10 +11,11 @@ use serde_json::Value;
 use super::{heights::OldHead, history::CopySummary, replay::Comparison, translate::Client};
 use crate::permissions::Members;
 
-/// Most entries with one reason: a dump may have it for each account.
+/// The most entries that are listed with the same reason. In a dump, one reason may apply to every
+/// account.
 pub(super) const MAX_PER_REASON: usize = 100;
 
-/// Why a field does not carry over as it is. Its name is the `code` in JSON.
+/// Why a field does not carry over as it is. A variant's name is the `code` in JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, thiserror::Error)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Reason {
@@ -191,13 +192,14 @@ pub(super) enum Reason {
     Unknown,
 }
 
-/// One field. Only settings that were translated show their value: others may be secrets.
+/// What became of one field. Only translated settings show their value, because the values of other
+/// fields may be secrets.
 #[derive(Debug, Serialize)]
 pub(super) struct Entry {
     pub(super) field: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Option<Value>,
-    /// Field of the template.
+    /// The field of the template that this one became.
     #[serde(skip_serializing_if = "Option::is_none")]
     to: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -285,27 +287,30 @@ pub(super) struct Report {
     pub(super) first_transaction: Option<B256>,
 }
 
+/// Adds an entry, unless it is a duplicate or its reason has [`MAX_PER_REASON`] entries already.
 fn add(entries: &mut Vec<Entry>, field: &str, reason: Reason) {
-    let mut same = entries.iter().filter(|entry| entry.code == Some(reason));
-    if same.clone().count() < MAX_PER_REASON && same.all(|entry| entry.field != field) {
+    let mut with_same_reason = entries.iter().filter(|entry| entry.code == Some(reason));
+    let has_room = with_same_reason.clone().count() < MAX_PER_REASON;
+    if has_room && with_same_reason.all(|entry| entry.field != field) {
         entries.push(Entry::new(field, Some(reason)));
     }
 }
 
 impl Report {
-    /// Notes a field that became `to`; with a reason, its effect differs.
+    /// Records that `field` became the template's field `to`. A `reason` says why its effect
+    /// differs on the new chain.
     pub(super) fn translated(
         &mut self,
         field: &str,
         value: Option<Value>,
         to: &'static str,
-        new: Value,
+        new_value: Value,
         reason: Option<Reason>,
     ) {
         let entry = Entry {
             value,
             to: Some(to),
-            new_value: Some(new),
+            new_value: Some(new_value),
             ..Entry::new(field, reason)
         };
         match reason {
@@ -314,25 +319,29 @@ impl Report {
         }
     }
 
+    /// Records a field whose effect differs on the new chain.
     pub(super) fn differs(&mut self, field: &str, reason: Reason) {
         add(&mut self.differs, field, reason);
     }
 
+    /// Records a field that has no counterpart on the new chain.
     pub(super) fn unsupported(&mut self, field: &str, reason: Reason) {
         add(&mut self.unsupported, field, reason);
     }
 
-    /// Withdraws what was noted for a field of the template, which a flag sets.
+    /// Withdraws the entries for the template's field `to`, because a flag or a later value sets
+    /// that field. The old settings among them are listed as superseded.
     pub(super) fn supersede(&mut self, to: &str) {
-        let is_for = |entry: &mut Entry| entry.to == Some(to);
-        let mut old = Vec::from_iter(self.mapped.extract_if(.., is_for));
-        old.extend(self.differs.extract_if(.., is_for));
-        for entry in old.iter().filter(|entry| entry.value.is_some()) {
+        let sets_field = |entry: &mut Entry| entry.to == Some(to);
+        let mut withdrawn = Vec::from_iter(self.mapped.extract_if(.., sets_field));
+        withdrawn.extend(self.differs.extract_if(.., sets_field));
+
+        for entry in withdrawn.iter().filter(|entry| entry.value.is_some()) {
             self.unsupported(&entry.field, Reason::Superseded);
         }
     }
 
-    /// Withdraws what was said about prices, since the new chain has none.
+    /// Corrects the entries about fees for a new chain on which gas is free.
     pub(super) fn note_free_gas(&mut self) {
         for entry in self.differs.iter_mut().chain(&mut self.unsupported) {
             if matches!(entry.code, Some(Reason::FeeMarket | Reason::FixedFee)) {
@@ -341,6 +350,7 @@ impl Report {
             }
         }
 
+        // Without base fees, a fee recipient is paid exactly as on the old chain.
         let pays_base_fees = |entry: &mut Entry| entry.code == Some(Reason::BaseFees);
         let recipients = self.differs.extract_if(.., pays_base_fees);
         self.mapped.extend(recipients.map(|entry| Entry {
@@ -352,8 +362,12 @@ impl Report {
 
     /// Returns a warning if the old genesis has settings that the import does not know.
     pub(super) fn unknown_settings(&self) -> Option<String> {
-        let unknown = self.unsupported.iter().filter(|entry| entry.is_unknown());
-        let fields: Vec<&str> = unknown.map(|entry| entry.field.as_str()).collect();
+        let fields: Vec<&str> = self
+            .unsupported
+            .iter()
+            .filter(|entry| entry.is_unknown())
+            .map(|entry| entry.field.as_str())
+            .collect();
         (!fields.is_empty()).then(|| {
             format!(
                 "unknown settings were left out, and may change how transactions execute: {}",
@@ -362,12 +376,13 @@ impl Report {
         })
     }
 
+    /// Records the administrators, and how many accounts have each of the other roles.
     pub(super) fn roles(&mut self, members: &Members) {
         let roles = members.roles();
         let count = |role| {
             roles
                 .iter()
-                .filter(|(account, own)| !account.is_zero() && **own == role)
+                .filter(|(account, granted)| !account.is_zero() && **granted == role)
                 .count()
         };
         self.roles = Some(Roles {
@@ -379,8 +394,9 @@ impl Report {
     }
 }
 
-impl fmt::Display for Report {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+impl Report {
+    /// Writes the table at the top of the report: the old chain, its state, and the roles.
+    fn write_summary(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let StateSummary {
             accounts,
             contracts,
@@ -388,13 +404,14 @@ impl fmt::Display for Report {
             root,
             root_checked,
         } = &self.state;
-        let check = if self.old_head.is_some() {
+        let root_check = if self.old_head.is_some() {
             "as in the last old block"
         } else if *root_checked {
             "as the dump states"
         } else {
             "none was given to check it against"
         };
+
         let mut facts = Vec::from_iter(
             self.client
                 .map(|client| ("Client", client.name().to_owned())),
@@ -405,8 +422,9 @@ impl fmt::Display for Report {
                 "Accounts",
                 format!("{accounts} (contracts: {contracts}, storage slots: {slots})"),
             ),
-            ("Old state root", format!("{root} ({check})")),
+            ("Old state root", format!("{root} ({root_check})")),
         ]);
+
         if let Some(head @ OldHead { number, hash, .. }) = self.old_head {
             facts.extend([
                 ("Last old block", format!("{number} ({hash})")),
@@ -414,6 +432,7 @@ impl fmt::Display for Report {
                 ("Genesis block", (number + 1).to_string()),
             ]);
         }
+
         if let Some(copy) = &self.history {
             let text = format!(
                 "blocks {} to {} in {} ({} added, {} in all)",
@@ -425,6 +444,7 @@ impl fmt::Display for Report {
             );
             facts.push(("History", text));
         }
+
         if let Some(roles) = &self.roles {
             let administrators: Vec<String> = roles
                 .administrators
@@ -447,7 +467,15 @@ impl fmt::Display for Report {
                 ),
             ]);
         }
-        f.write_str(&table::facts(&facts))?;
+
+        f.write_str(&table::facts(&facts))
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.write_summary(f)?;
+
         let (unknown, unsupported): (Vec<_>, Vec<_>) = self
             .unsupported
             .iter()
@@ -461,12 +489,15 @@ impl fmt::Display for Report {
             if !entries.is_empty() {
                 writeln!(f, "\n{heading}:")?;
             }
-            let mut shown = Vec::new();
+
+            // Group the entries by reason, so that each reason is printed once, below its fields.
+            let mut shown_reasons = Vec::new();
             for reason in entries.iter().map(|entry| entry.code) {
-                if shown.contains(&reason) {
+                if shown_reasons.contains(&reason) {
                     continue;
                 }
-                shown.push(reason);
+                shown_reasons.push(reason);
+
                 for entry in entries.iter().filter(|entry| entry.code == reason) {
                     writeln!(f, "  {entry}")?;
                 }
@@ -475,6 +506,7 @@ impl fmt::Display for Report {
                 }
             }
         }
+
         match &self.replay {
             Some(comparison) => write!(f, "\n{comparison}"),
             None => Ok(()),

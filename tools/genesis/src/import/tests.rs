@@ -94,7 +94,7 @@ fn with_config(mut config: Value) -> Value {
 }
 
 #[test]
-fn besu() {
+fn a_besu_genesis_is_translated() {
     let key = "11".repeat(32);
     let genesis = json!({
         "config": {
@@ -223,7 +223,7 @@ fn transitions_resolve_as_in_the_old_client() {
 }
 
 #[test]
-fn goquorum() {
+fn a_goquorum_genesis_is_translated() {
     let new = of(&with_config(json!({
         "isQuorum": true, "txnSizeLimit": 64, "maxCodeSize": 0, "maxCodeSizeConfig": [{ "block": 0, "size": 32 }],
         "privacyEnhancementsBlock": 0,
@@ -253,7 +253,7 @@ fn goquorum() {
 }
 
 #[test]
-fn clique() {
+fn a_clique_genesis_is_translated() {
     for (clique, pace) in [
         (
             json!({ "period": 15 }),
@@ -289,7 +289,7 @@ fn clique() {
 }
 
 #[test]
-fn polygon_edge() {
+fn a_polygon_edge_genesis_is_translated() {
     for engine in [
         json!({ "ibft": { "blockTime": 3_000_000_000_u64 } }),
         json!({ "polybft": { "blockTime": "3s" } }),
@@ -399,7 +399,7 @@ fn a_list_is_off_only_if_a_checked_state_lacks_it() {
 }
 
 #[test]
-fn a_chain_is_never_opened_up_in_silence() {
+fn a_restriction_is_never_dropped_silently() {
     let upgrade = json!([{ "txAllowListConfig": { "blockTimestamp": 5, "adminAddresses": [A] } }]);
     for genesis in [
         with_config(json!({ "qip714Block": 0 })),

@@ -1,23 +1,25 @@
-//! Decides which transitions the old chain had reached.
+//! Decides which transitions (changes of settings that a genesis schedules) the old chain reached.
 //!
-//! A transition of Besu takes the unit of the fork before it (`ForksSchedule`): from the first fork by time on, its `block` is
-//! a timestamp. Neither genesis nor dump has the time of the last block, so the time of the import stands in for it.
+//! In Besu, a transition has the same unit as the fork before it (`ForksSchedule`): after the first
+//! fork that is scheduled by time, its `block` is a timestamp. Neither the genesis nor a dump has
+//! the time of the last block, so the time of the import is used instead.
 
 use super::{
     fields::{Field, Fields, SettingFault},
     report::{Reason, Report},
 };
 
-/// 1 January 2023. Depending on its release, Besu reads a lower value after a fork by time as a height or a time, or refuses it.
+/// 1 January 2023. After a fork by time, a lower `block` is ambiguous: depending on its release,
+/// Besu reads it as a height or as a time, or refuses it.
 pub(super) const EARLIEST_TIMESTAMP: u64 = 1_672_531_200;
-/// Besu's lists. GoQuorum has a single one, always by height.
+/// The key prefixes of Besu's lists of transitions. GoQuorum has a single list, always by height.
 const BESU_LISTS: [&str; 3] = [
     ".config.transitions.clique.",
     ".config.transitions.ibft2.",
     ".config.transitions.qbft.",
 ];
 
-/// Takes out the transitions after the block `head`, or after the time `now`.
+/// Removes and reports the transitions that come after the block `head`, or after the time `now`.
 pub(super) fn drop_unreached(
     fields: &mut Fields,
     head: u64,
@@ -32,13 +34,16 @@ pub(super) fn drop_unreached(
     for field in fields.take_all(|field| is_by_time(field) && field.from_block > now) {
         report.unsupported(&field.path, Reason::FutureTransition);
     }
-    // Validators do not carry over, whenever they changed.
+
+    // Report the transitions by time that remain. Skip changes of validators: validators never
+    // carry over, so the time of such a change does not matter.
     for field in fields
         .iter()
         .filter(|field| is_by_time(field) && !field.key.contains("validator"))
     {
         let transition = field.path.split_inclusive(']').next().unwrap_or_default();
-        // Who is paid, and how much, is a part of the fork's rules, so every release reads a time.
+        // The beneficiary and the reward are part of the fork's rules, so for these settings every
+        // release of Besu reads `block` as a time.
         let is_about_payment = field.is("miningbeneficiary") || field.is("blockreward");
         if field.from_block >= EARLIEST_TIMESTAMP || is_about_payment {
             report.differs(transition, Reason::PastTransition);
@@ -50,7 +55,7 @@ pub(super) fn drop_unreached(
     Ok(())
 }
 
-/// Returns the time of the first fork that has one.
+/// Returns the timestamp of the first fork that is scheduled by time.
 pub(super) fn first_fork_time(fields: &Fields) -> Option<u64> {
     fields.iter().filter_map(fork_time).min()
 }

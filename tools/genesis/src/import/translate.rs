@@ -1,6 +1,7 @@
 //! Translates the settings of another client's genesis into those of a template.
 //!
-//! The new chain continues the old one, so where a setting has transitions, the last one counts.
+//! The new chain continues the old one, so if a setting has transitions (scheduled changes), the
+//! last transition that the old chain reached gives the value.
 
 use std::{cmp::Reverse, ops::RangeInclusive};
 
@@ -30,10 +31,10 @@ use super::{
 };
 use crate::{now, parameters, permissions::Members};
 
-const FLOOR: &str = "axolotl.baseFeeFloor";
-const RECIPIENT: &str = "axolotl.feeRecipient";
-const EMPTY_INTERVAL: &str = "axolotl.timing.emptyBlockIntervalMs";
-/// Settings that are not in force where they are 0.
+const FLOOR_FIELD: &str = "axolotl.baseFeeFloor";
+const RECIPIENT_FIELD: &str = "axolotl.feeRecipient";
+const EMPTY_INTERVAL_FIELD: &str = "axolotl.timing.emptyBlockIntervalMs";
+/// Settings that are not in force if their value is 0.
 const ZERO_IS_UNSET: [&str; 8] = [
     "blockgastarget",
     "blocktime",
@@ -73,6 +74,7 @@ pub(super) enum Client {
 }
 
 impl Client {
+    /// Recognises the client by settings that are specific to it. The default is geth.
     pub(super) fn of(fields: &Fields) -> Self {
         let has = |names: &[&str]| {
             names
@@ -145,6 +147,7 @@ impl Translation {
             settings: json!({ "config": config, "axolotl": {} }),
             fields: Fields::default(),
         };
+
         let allow_lists = match fields {
             Some(fields) => {
                 translator.fields = fields;
@@ -159,7 +162,7 @@ impl Translation {
                 );
                 translator.assume(
                     "genesis",
-                    FLOOR,
+                    FLOOR_FIELD,
                     DEFAULT_BASE_FEE_FLOOR.into(),
                     Reason::Default,
                 );
@@ -167,10 +170,13 @@ impl Translation {
                 AllowLists::default()
             }
         };
+
         if let Some(gas) = options.ancestry.as_ref().and_then(|old| old.gas_limit) {
-            translator.last_gas_limit(gas);
+            translator.use_gas_limit_of_old_head(gas);
         }
-        // Other clients decide this by a flag of the node, so no genesis shows whether applications rely on it.
+
+        // Always mention transactions without a chain ID. Other clients allow them by a flag of the
+        // node, so no genesis shows whether applications rely on them.
         translator.report.translated(
             "transactions without a chain ID",
             None,
@@ -178,6 +184,7 @@ impl Translation {
             false.into(),
             Some(Reason::UnprotectedTransactions),
         );
+
         let translation = Self {
             settings: translator.settings,
             allow_lists,
@@ -186,9 +193,12 @@ impl Translation {
         translation.with_flags(options)
     }
 
-    /// Applies the flags, which outrank the genesis.
+    /// Applies the flags, which override the genesis.
     pub(super) fn with_flags(mut self, options: &Options) -> Result<Self, SettingFault> {
-        let (settings, report) = (&mut self.settings, &mut self.report);
+        let settings = &mut self.settings;
+        let report = &mut self.report;
+
+        // The chain ID of the old node must match the genesis, if the genesis has one.
         if let Some(node) = options.old_chain_id {
             match settings["config"]["chainId"].as_u64() {
                 Some(genesis @ 1..) if genesis != node => {
@@ -197,6 +207,7 @@ impl Translation {
                 _ => settings["config"]["chainId"] = node.into(),
             }
         }
+
         if let Some(ancestry) = &options.ancestry {
             ancestry.apply(settings, report);
         }
@@ -205,7 +216,8 @@ impl Translation {
             report.translated(given.flag, None, given.field, given.value.clone(), None);
             parameters::set(settings, given.field, given.value.clone());
         }
-        begin_at_floor(settings);
+        set_initial_base_fee(settings);
+
         let chain_id = settings["config"]["chainId"].as_u64().filter(|id| *id > 0);
         report.chain_id = chain_id.ok_or(SettingFault::NoChainId)?;
         Ok(self)
@@ -213,7 +225,7 @@ impl Translation {
 }
 
 /// Sets the base fee of block 0 to the floor. It would otherwise be 1 gwei.
-pub(super) fn begin_at_floor(settings: &mut Value) {
+pub(super) fn set_initial_base_fee(settings: &mut Value) {
     let fee = match settings["axolotl"]["baseFeeFloor"].as_u64() {
         Some(floor @ 1..) => floor.to_string().into(),
         _ => Value::Null,
@@ -221,6 +233,8 @@ pub(super) fn begin_at_floor(settings: &mut Value) {
     parameters::set(settings, "baseFeePerGas", fee);
 }
 
+/// Builds the settings of a template. Each step takes the fields that it handles out of `fields`,
+/// so that the remaining ones can be reported at the end.
 struct Translator {
     fields: Fields,
     settings: Value,
@@ -232,6 +246,8 @@ impl Translator {
         format::check(&self.fields, has_dump)?;
         let client = Client::of(&self.fields);
         self.report.client = Some(client);
+
+        // The reader sets an `alloc` to `false` if the old client ignores it.
         for alloc in self.fields.take_below(".alloc") {
             if alloc.value == false {
                 self.report.unsupported(&alloc.path, Reason::SecondAlloc);
@@ -245,42 +261,50 @@ impl Translator {
             }
             self.report.unsupported(&root.path, Reason::Header);
         }
+
         let head = options.at_block.unwrap_or(u64::MAX);
         transitions::drop_unreached(&mut self.fields, head, now(), &mut self.report)?;
         self.drop_inactive(head);
+
         if let Some(id) = self.take(&["params.chainid", "config.chainid"]) {
             self.set(&id, "config.chainId", id.number()?.into(), None);
         }
-        self.curve()?;
-        self.osaka()?;
-        self.gas_limit(client)?;
-        self.base_fee()?;
-        self.block_period(client)?;
-        let code = [
+        self.check_curve()?;
+        self.translate_osaka()?;
+        self.translate_gas_limit(client)?;
+        self.translate_base_fee()?;
+        self.translate_block_period(client)?;
+
+        let code_size_names = [
             "transitions.contractsizelimit",
             "maxcodesizeconfig.size",
             "maxcodesize",
             "contractsizelimit",
         ];
-        self.size_limit(&code, "axolotl.maxCodeBytes", &MAX_CODE_BYTES_RANGE)?;
-        self.size_limit(
+        self.translate_size_limit(
+            &code_size_names,
+            "axolotl.maxCodeBytes",
+            &MAX_CODE_BYTES_RANGE,
+        )?;
+        self.translate_size_limit(
             &["transactionsizelimit", "txnsizelimit"],
             "axolotl.maxTransactionBytes",
             &MAX_TRANSACTION_BYTES_RANGE,
         )?;
-        self.reward(
-            options
-                .assignments
-                .iter()
-                .any(|given| given.field == RECIPIENT),
-        )?;
+
+        let has_recipient_flag = options
+            .assignments
+            .iter()
+            .any(|given| given.field == RECIPIENT_FIELD);
+        self.translate_reward(has_recipient_flag)?;
+
         let allow_lists = AllowLists::take(&mut self.fields, &mut self.report)?;
-        self.left_over(&options.members)?;
+        self.report_remaining_fields(&options.members)?;
         Ok(allow_lists)
     }
 
-    /// Refuses Besu's other curve.
-    fn curve(&mut self) -> Result<(), SettingFault> {
+    /// Refuses a Besu chain that signs with an elliptic curve other than secp256k1.
+    fn check_curve(&mut self) -> Result<(), SettingFault> {
         for curve in self.fields.take_all(|field| field.is("eccurve")) {
             let name = curve.value.as_str().unwrap_or_default();
             if !name.trim().eq_ignore_ascii_case("secp256k1") {
@@ -293,7 +317,7 @@ impl Translator {
 
     /// Copies the time of Osaka, unless the old chain had lifted that fork's cap on the gas of a
     /// transaction. Its applications may rely on that, and only Prague has no cap here.
-    fn osaka(&mut self) -> Result<(), SettingFault> {
+    fn translate_osaka(&mut self) -> Result<(), SettingFault> {
         let mut is_cap_lifted = false;
         if let Some(cap) = self.take(&["pertxgaslimit"]) {
             let gas = cap.amount()?.saturating_to::<u64>();
@@ -314,7 +338,7 @@ impl Translator {
         Ok(())
     }
 
-    /// Takes out the settings that were not in force at this block of the old chain.
+    /// Takes out the settings that were not in force at block `head` of the old chain.
     fn drop_inactive(&mut self, head: u64) {
         let is_unset = |field: &Field| {
             ZERO_IS_UNSET.iter().any(|name| field.is(name)) && matches!(field.number(), Ok(0))
@@ -322,38 +346,51 @@ impl Translator {
         for field in self.fields.take_all(is_unset) {
             self.report.unsupported(&field.path, Reason::Unset);
         }
-        // A chain of Besu that moves from IBFT to QBFT has the settings of both.
+
+        // A Besu chain that moves from IBFT to QBFT has the settings of both. Keep only those of
+        // the engine that ran at `head`.
         if let Some(start) = self.fields.take_below(".config.qbft.startblock").pop() {
-            let (engine, reason) = match start.number().is_ok_and(|block| block > head) {
-                true => (".qbft.", Reason::NotReached),
-                false => (".ibft2.", Reason::Superseded),
+            let is_qbft_pending = start.number().is_ok_and(|block| block > head);
+            let (inactive_engine, reason) = if is_qbft_pending {
+                (".qbft.", Reason::NotReached)
+            } else {
+                (".ibft2.", Reason::Superseded)
             };
-            for field in self.fields.take_all(|field| field.key.contains(engine)) {
+            for field in self
+                .fields
+                .take_all(|field| field.key.contains(inactive_engine))
+            {
                 self.report.unsupported(&field.path, reason);
             }
             self.report.unsupported(&start.path, Reason::Consensus);
         }
     }
 
-    /// Takes out the settings with one of these last names, and returns the one in force: that of the last transition, and
-    /// of several the one whose name comes first.
+    /// Takes out the settings whose keys end in one of `names`, and returns the setting in force:
+    /// the one of the last transition, or in a tie, the one that comes first in `names`. Reports
+    /// the others as superseded.
     fn take(&mut self, names: &[&str]) -> Option<Field> {
         let rank = |field: &Field| names.iter().position(|name| field.is(name));
-        let mut all = self.fields.take_all(|field| rank(field).is_some());
-        all.sort_by_key(|field| (field.from_block, Reverse(rank(field))));
-        let last = all.pop();
-        for field in all {
+        let mut candidates = self.fields.take_all(|field| rank(field).is_some());
+        candidates.sort_by_key(|field| (field.from_block, Reverse(rank(field))));
+
+        let in_force = candidates.pop();
+        for field in candidates {
             self.report.unsupported(&field.path, Reason::Superseded);
         }
-        last
+        in_force
     }
 
+    /// Sets the template's field `to`, and reports that its value comes from `source`. `why` says
+    /// how the effect differs on the new chain, if it does.
     fn set(&mut self, source: &Field, to: &'static str, value: Value, why: Option<Reason>) {
+        // A manager precompile of Subnet-EVM may have changed such a setting since the genesis.
         let is_managed = source.key.contains("managerconfig.")
             || (source.key.contains(".feeconfig.")
                 && self.fields.has(&[".config.feemanagerconfig"]));
         let why = why.or(is_managed.then_some(Reason::Managed));
         let why = why.or((source.from_block > 0).then_some(Reason::FromBlockZero));
+
         self.report.translated(
             &source.path,
             Some(source.value.clone()),
@@ -364,14 +401,14 @@ impl Translator {
         parameters::set(&mut self.settings, to, value);
     }
 
-    /// Sets a field because the genesis lacks the setting `absent`.
+    /// Sets the template's field `to` to an assumed value, because the setting `absent` is missing.
     fn assume(&mut self, absent: &str, to: &'static str, value: Value, why: Reason) {
         self.report
             .translated(&format!("no {absent}"), None, to, value.clone(), Some(why));
         parameters::set(&mut self.settings, to, value);
     }
 
-    /// Takes out a switch, and returns it if it is on.
+    /// Takes out a boolean setting, and returns it if it is on.
     fn take_if_on(&mut self, name: &str) -> Result<Option<Field>, SettingFault> {
         let Some(field) = self.take(&[name]) else {
             return Ok(None);
@@ -383,7 +420,7 @@ impl Translator {
         Ok(None)
     }
 
-    fn gas_limit(&mut self, client: Client) -> Result<(), SettingFault> {
+    fn translate_gas_limit(&mut self, client: Client) -> Result<(), SettingFault> {
         let names = [
             "miner.gaslimit",
             "initialfeeconfig.gaslimit",
@@ -394,44 +431,47 @@ impl Translator {
         let Some(field) = self.take(&names) else {
             return Ok(());
         };
+
         let gas = field.number()?;
-        let (gas, why) = match is_storable(gas) {
-            true if field.key == ".gaslimit" && client != Client::PolygonEdge => {
-                (gas, Some(Reason::FirstGasLimit))
-            }
-            true => (gas, None),
-            false => (DEFAULT_GAS_LIMIT, Some(Reason::Unstorable)),
+        let is_limit_of_block_zero = field.key == ".gaslimit" && client != Client::PolygonEdge;
+        let (gas, why) = if is_storable(gas) {
+            (gas, is_limit_of_block_zero.then_some(Reason::FirstGasLimit))
+        } else {
+            (DEFAULT_GAS_LIMIT, Some(Reason::Unstorable))
         };
         self.set(&field, "gasLimit", gas.to_string().into(), why);
         Ok(())
     }
 
-    /// Takes the gas limit of the old head, which outranks that of the genesis.
-    fn last_gas_limit(&mut self, old: u64) {
-        let (gas, why) = match is_storable(old) {
-            true => (old, None),
-            false => (DEFAULT_GAS_LIMIT, Some(Reason::Unstorable)),
+    /// Sets the gas limit to that of the old head, which overrides the limit in the genesis.
+    fn use_gas_limit_of_old_head(&mut self, old_limit: u64) {
+        let (gas, why) = if is_storable(old_limit) {
+            (old_limit, None)
+        } else {
+            (DEFAULT_GAS_LIMIT, Some(Reason::Unstorable))
         };
-        let (field, gas) = ("gasLimit", Value::from(gas.to_string()));
+        let field = "gasLimit";
+        let gas = Value::from(gas.to_string());
+
         self.report.supersede(field);
         let source = "gas limit of the last old block";
         self.report
-            .translated(source, Some(old.into()), field, gas.clone(), why);
+            .translated(source, Some(old_limit.into()), field, gas.clone(), why);
         parameters::set(&mut self.settings, field, gas);
     }
 
-    fn base_fee(&mut self) -> Result<(), SettingFault> {
-        let london = [
+    /// Sets the base fee floor, and keeps a fixed base fee fixed.
+    fn translate_base_fee(&mut self) -> Result<(), SettingFault> {
+        let london_keys = [
             ".config.londonblock",
             ".config.shanghaitime",
             ".config.subnetevmtimestamp",
             ".params.forks.london",
         ];
-        let has_base_fee = self.fields.has(&london) || self.fields.has(&[".config.feeconfig"]);
-        let (zero, quorum) = (
-            self.take_if_on("zerobasefee")?,
-            self.take_if_on("isquorum")?,
-        );
+        let has_base_fee = self.fields.has(&london_keys) || self.fields.has(&[".config.feeconfig"]);
+        let zero_base_fee = self.take_if_on("zerobasefee")?;
+        let goquorum_mode = self.take_if_on("isquorum")?;
+
         if let Some(fixed) = self.take_if_on("fixedbasefee")? {
             self.set(
                 &fixed,
@@ -440,35 +480,36 @@ impl Translator {
                 Some(Reason::FixedFee),
             );
         }
-        if zero.is_some() || quorum.is_some() {
+
+        if zero_base_fee.is_some() || goquorum_mode.is_some() {
             let has_prices = self.fields.has(&[
                 ".config.enablegaspriceblock",
                 ".config.transitions.gaspriceenabled",
             ]);
-            for free in zero.iter().chain(&quorum) {
+            for source in zero_base_fee.iter().chain(&goquorum_mode) {
                 self.set(
-                    free,
-                    FLOOR,
+                    source,
+                    FLOOR_FIELD,
                     0.into(),
                     has_prices.then_some(Reason::NoBaseFee),
                 );
             }
-        } else if let Some(least) = self.take(&["initialfeeconfig.minbasefee", "minbasefee"]) {
-            self.set(&least, FLOOR, least.number()?.into(), None);
+        } else if let Some(min_fee) = self.take(&["initialfeeconfig.minbasefee", "minbasefee"]) {
+            self.set(&min_fee, FLOOR_FIELD, min_fee.number()?.into(), None);
         } else if !has_base_fee {
-            self.assume("London fork", FLOOR, 0.into(), Reason::NoBaseFee);
-        } else if let Some(first) = self.take(&["basefeepergas", "basefee"]) {
-            let fee = first.number()?;
+            self.assume("London fork", FLOOR_FIELD, 0.into(), Reason::NoBaseFee);
+        } else if let Some(initial_fee) = self.take(&["basefeepergas", "basefee"]) {
+            let fee = initial_fee.number()?;
             self.set(
-                &first,
-                FLOOR,
+                &initial_fee,
+                FLOOR_FIELD,
                 fee.into(),
                 (fee > 0).then_some(Reason::FeeFloor),
             );
         } else {
             self.assume(
                 "baseFeePerGas",
-                FLOOR,
+                FLOOR_FIELD,
                 DEFAULT_BASE_FEE_FLOOR.into(),
                 Reason::FeeFloor,
             );
@@ -476,8 +517,9 @@ impl Translator {
         Ok(())
     }
 
-    /// Keeps the pace of empty blocks too: contracts use `block.number` as a clock.
-    fn block_period(&mut self, client: Client) -> Result<(), SettingFault> {
+    /// Sets the block period. Keeps the interval of empty blocks too, because contracts use
+    /// `block.number` as a clock.
+    fn translate_block_period(&mut self, client: Client) -> Result<(), SettingFault> {
         let names = [
             "xblockperiodmilliseconds",
             "blockperiodseconds",
@@ -505,36 +547,41 @@ impl Translator {
                 why,
             );
         }
-        let longest = period_ms.max(MAX_IDLE_INTERVAL_MS);
-        let usual = period_ms.max(ConsensusTiming::default().empty_block_interval_ms);
-        let empty = self.take(&["emptyblockperiodseconds", "xemptyblockperiodseconds"]);
-        let switch = self.take(&["createemptyblocks"]);
-        let never = switch.as_ref().map(Field::switch).transpose()? == Some(false);
-        let (source, interval, why) = match (empty.or(switch), period) {
-            (Some(source), _) if never => (source, longest, Some(Reason::IdleBlocks)),
+
+        // Choose the interval of empty blocks, which is never shorter than the block period.
+        let max_interval_ms = period_ms.max(MAX_IDLE_INTERVAL_MS);
+        let default_interval_ms = period_ms.max(ConsensusTiming::default().empty_block_interval_ms);
+        let empty_period = self.take(&["emptyblockperiodseconds", "xemptyblockperiodseconds"]);
+        let empty_switch = self.take(&["createemptyblocks"]);
+        let has_no_empty_blocks =
+            empty_switch.as_ref().map(Field::switch).transpose()? == Some(false);
+        let (source, interval, why) = match (empty_period.or(empty_switch), period) {
+            (Some(source), _) if has_no_empty_blocks => {
+                (source, max_interval_ms, Some(Reason::IdleBlocks))
+            }
             (Some(source), _) => {
-                let wanted = if source.is("createemptyblocks") {
+                let stated_ms = if source.is("createemptyblocks") {
                     0
                 } else {
                     milliseconds(&source)?
                 };
-                let wanted = Some(wanted.max(period_ms))
-                    .filter(|wanted| *wanted > 0)
-                    .unwrap_or(usual);
-                (
-                    source,
-                    wanted.min(longest),
-                    (wanted > longest).then_some(Reason::IdleBlocks),
-                )
+                let wanted_ms = match stated_ms.max(period_ms) {
+                    0 => default_interval_ms,
+                    interval_ms => interval_ms,
+                };
+                let why = (wanted_ms > max_interval_ms).then_some(Reason::IdleBlocks);
+                (source, wanted_ms.min(max_interval_ms), why)
             }
-            // These make blocks only for transactions.
+            // Subnet-EVM, and a chain with a period of 0, make blocks only for transactions.
             (None, Some(period)) if period_ms == 0 || client == Client::SubnetEvm => {
-                (period, usual, Some(Reason::IdleBlocks))
+                (period, default_interval_ms, Some(Reason::IdleBlocks))
             }
             (None, Some(period)) => (period, period_ms, why),
             (None, None) => return Ok(()),
         };
-        self.set(&source, EMPTY_INTERVAL, interval.into(), why);
+        self.set(&source, EMPTY_INTERVAL_FIELD, interval.into(), why);
+
+        // A recovery waits for three intervals, so a long interval needs a longer seal veto.
         if interval > MAX_IDLE_INTERVAL_MS {
             self.set(
                 &source,
@@ -563,7 +610,8 @@ impl Translator {
         }
     }
 
-    fn size_limit(
+    /// Translates a size limit to bytes, clamped to the `bounds` that Axolotl allows.
+    fn translate_size_limit(
         &mut self,
         names: &[&str],
         to: &'static str,
@@ -572,7 +620,8 @@ impl Translator {
         let Some(field) = self.take(names) else {
             return Ok(());
         };
-        // Besu counts bytes, GoQuorum KiB.
+
+        // Besu states sizes in bytes, GoQuorum in KiB.
         let unit = if field.is("config.contractsizelimit") {
             1
         } else {
@@ -589,17 +638,20 @@ impl Translator {
         Ok(())
     }
 
-    fn reward(&mut self, mut has_recipient: bool) -> Result<(), SettingFault> {
+    /// Sets the fee recipient and the block reward, which needs a recipient. `has_recipient` says
+    /// whether a flag names one.
+    fn translate_reward(&mut self, mut has_recipient: bool) -> Result<(), SettingFault> {
         let mode = self.take(&["beneficiarymode"]);
         let is_validator = |mode: &Field| {
             mode.value
                 .as_str()
                 .is_some_and(|mode| mode.to_lowercase().starts_with("validator"))
         };
+
         let mut recipient = None;
         if let Some(field) = self.take(&["miningbeneficiary", "initialrewardconfig.rewardaddress"])
         {
-            // A transition that names only a beneficiary pays it.
+            // A later transition that names only a beneficiary overrides the validator mode.
             let pays_validators = mode
                 .as_ref()
                 .is_some_and(|mode| is_validator(mode) && mode.from_block >= field.from_block);
@@ -607,10 +659,11 @@ impl Translator {
                 .address()?
                 .filter(|_| !pays_validators)
                 .map(|address| json!(format!("{address:#x}")));
+
             let has_fees = self.settings["axolotl"]["baseFeeFloor"] != 0;
             let why = (has_fees && field.is("miningbeneficiary")).then_some(Reason::BaseFees);
             match &recipient {
-                Some(address) => self.set(&field, RECIPIENT, address.clone(), why),
+                Some(address) => self.set(&field, RECIPIENT_FIELD, address.clone(), why),
                 None if self.report.client == Some(Client::Besu)
                     && field.any_address()?.is_some() =>
                 {
@@ -620,6 +673,7 @@ impl Translator {
             }
         }
         has_recipient |= recipient.is_some();
+
         match (mode, recipient) {
             (Some(mode), Some(_)) => self.report.unsupported(&mode.path, Reason::Superseded),
             (Some(mode), None) => self.report.unsupported(&mode.path, Reason::NoRecipient),
@@ -628,6 +682,7 @@ impl Translator {
         if let Some(field) = self.take_if_on("allowfeerecipients")? {
             self.report.unsupported(&field.path, Reason::NoRecipient);
         }
+
         if let Some(field) = self.take(&["blockreward"]) {
             match field.amount()? {
                 U256::ZERO => self.report.unsupported(&field.path, Reason::Unset),
@@ -640,8 +695,9 @@ impl Translator {
         Ok(())
     }
 
-    /// Reports what was not translated. A restriction is refused unless flags restrict the same right in its place.
-    fn left_over(&mut self, granted: &Members) -> Result<(), SettingFault> {
+    /// Reports the fields that were not translated. Fails on a field that restricts who may send or
+    /// deploy, unless flags restrict the same right: the new chain would otherwise be open to all.
+    fn report_remaining_fields(&mut self, granted: &Members) -> Result<(), SettingFault> {
         for field in self.fields.take_all(|_| true) {
             let Field {
                 path, key, value, ..
@@ -686,11 +742,12 @@ fn milliseconds(field: &Field) -> Result<u64, SettingFault> {
     if !field.is("blocktime") {
         return Ok(field.number()?.saturating_mul(1_000));
     }
-    let written = field
+
+    let from_text = field
         .value
         .as_str()
-        .and_then(|time| user_file::value::duration(time).ok());
-    let written = written.and_then(|time| u64::try_from(time.as_millis()).ok());
-    let time = written.or_else(|| Some(field.number().ok()? / 1_000_000));
-    time.ok_or_else(|| field.expected("a duration such as \"2s\", or nanoseconds"))
+        .and_then(|time| user_file::value::duration(time).ok())
+        .and_then(|time| u64::try_from(time.as_millis()).ok());
+    let period_ms = from_text.or_else(|| Some(field.number().ok()? / 1_000_000));
+    period_ms.ok_or_else(|| field.expected("a duration such as \"2s\", or nanoseconds"))
 }

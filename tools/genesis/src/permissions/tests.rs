@@ -19,7 +19,7 @@ fn roles(senders: &[Address], deployers: &[Address]) -> Vec<(Address, Role)> {
 }
 
 #[test]
-fn a_list_that_is_left_out_is_open() {
+fn an_omitted_role_list_does_not_restrict_that_right() {
     let administrator = (ADMINISTRATOR, Role::Administrator);
     let all = |role| (Address::ZERO, role);
     assert_eq!(roles(&[], &[]), [all(Role::Deployer), administrator]);

@@ -15,12 +15,12 @@ fn asked(flags: &[&str], answers: &[&str]) -> anyhow::Result<Value> {
     let words = [&["template"], flags].concat();
     let mut args = Line::try_parse_from(words)?.args;
     let lines = answers.iter().map(|line| Ok((*line).to_owned()));
-    let chain_id = fill(&mut args, lines)?;
+    let chain_id = read_answers(&mut args, lines)?;
     template(&args, chain_id)
 }
 
 #[test]
-fn what_no_flag_says_is_asked_for() {
+fn settings_without_a_flag_are_prompted_for() {
     let funded = format!("{OWNER}=5ether");
     let free = asked(&[], &["4242", &funded, "", "y"]).unwrap();
     assert_eq!(free["config"]["chainId"], 4242);
@@ -72,7 +72,7 @@ fn limits_rewards_and_standard_contracts_have_flags() {
 }
 
 #[test]
-fn only_a_pace_that_was_asked_for_is_written() {
+fn block_pacing_is_written_only_if_a_flag_sets_it() {
     let timing = |flags: &[&str]| {
         let template = asked(&[&["--dev"], flags].concat(), &["4242", ""]);
         template.map(|template| template["axolotl"]["timing"].clone())

@@ -22,8 +22,8 @@ use crate::import::{
     old_node::{OldNode, is_unsupported},
 };
 
-/// Without a copy, so many blocks for each sample are searched for transactions.
-const SEARCHED_BLOCKS: usize = 100;
+/// How many blocks per sample are searched for transactions, if there is no copy of the history.
+const SEARCHED_BLOCKS_PER_SAMPLE: usize = 100;
 
 /// Transactions of a block that are compared: its first, its last, and one between them.
 const TRANSACTIONS_PER_BLOCK: usize = 3;
@@ -31,11 +31,11 @@ const TRANSACTIONS_PER_BLOCK: usize = 3;
 /// Blocks on each side of a log in which the logs of its contract are compared.
 const LOG_RANGE_BLOCKS: u64 = 10;
 
-/// Slots that are compared of each contract. Solidity keeps plain variables there.
+/// How many of each contract's first slots are compared. Solidity keeps plain variables there.
 const FIRST_SLOTS: u8 = 4;
 
-/// Longest answer in a difference, characters.
-const QUOTE_CHARS: usize = 200;
+/// The most characters of an answer that a difference quotes.
+const MAX_QUOTED_CHARS: usize = 200;
 
 /// How much was compared.
 #[derive(Debug, Default, Serialize)]
@@ -85,21 +85,21 @@ impl fmt::Display for Difference {
 pub(super) struct Comparison<'a> {
     old: &'a OldNode,
     new: &'a OldNode,
-    last: u64,
-    samples: usize,
+    last_old_height: u64,
+    sample_size: usize,
     progress: &'a ProgressBar,
-    /// Accounts and slots of the template.
-    accounts: Sample<Address>,
-    slots: Sample<(Address, B256)>,
-    /// Accounts of the compared transactions. They show an account that the template lacks.
-    parties: Sample<Address>,
+    template_accounts: Sample<Address>,
+    template_slots: Sample<(Address, B256)>,
+    /// Accounts of the compared transactions. They can reveal an account that the template lacks.
+    transaction_parties: Sample<Address>,
     pub(super) compared: Compared,
     pub(super) differences: Vec<Difference>,
     pub(super) warnings: Vec<String>,
 }
 
 impl<'a> Comparison<'a> {
-    /// Checks that the new chain continues the old node's, and has missed no transaction of it.
+    /// Checks that the new chain continues the old node's chain, and has missed none of its
+    /// transactions.
     pub(super) fn new(
         old: &'a OldNode,
         new: &'a OldNode,
@@ -113,6 +113,8 @@ impl<'a> Comparison<'a> {
             last.number,
             last.hash
         );
+
+        // A rehearsal is a trial import under another chain ID, while the old chain keeps running.
         let is_rehearsal = old.chain_id != new.chain_id;
         if !is_rehearsal {
             old.check_frozen(last.number, last.hash, progress)?;
@@ -121,12 +123,12 @@ impl<'a> Comparison<'a> {
         Ok(Self {
             old,
             new,
-            last: last.number,
-            samples,
+            last_old_height: last.number,
+            sample_size: samples,
             progress,
-            accounts: Sample::new(samples),
-            slots: Sample::new(samples),
-            parties: Sample::new(samples),
+            template_accounts: Sample::new(samples),
+            template_slots: Sample::new(samples),
+            transaction_parties: Sample::new(samples),
             compared: Compared::default(),
             differences: Vec::new(),
             warnings: Vec::new(),
@@ -135,17 +137,20 @@ impl<'a> Comparison<'a> {
 
     /// Offers an account of the template, or one of its slots, to the samples.
     pub(super) fn offer_key(&mut self, address: Address, slot: Option<B256>) {
+        if is_written_by_import(address) {
+            return;
+        }
+
         match slot {
-            _ if is_written_by_import(address) => {}
-            None => self.accounts.offer(address.as_slice(), address),
+            None => self.template_accounts.offer(address.as_slice(), address),
             Some(slot) => self
-                .slots
+                .template_slots
                 .offer(&[&address[..], &slot[..]].concat(), (address, slot)),
         }
     }
 
     /// Compares blocks, transactions, receipts and logs. `busy_heights` are blocks with
-    /// transactions, if a copy has shown them.
+    /// transactions, if they are known from a copy of the history.
     pub(super) fn compare_history(
         &mut self,
         busy_heights: Option<Sample<u64>>,
@@ -155,8 +160,12 @@ impl<'a> Comparison<'a> {
             Some(known) => known,
             None => self.search_busy_heights(first)?,
         };
-        let mut heights = BTreeSet::from([first, self.last]);
-        heights.extend(sample::heights(first, self.last, self.samples));
+        let mut heights = BTreeSet::from([first, self.last_old_height]);
+        heights.extend(sample::heights(
+            first,
+            self.last_old_height,
+            self.sample_size,
+        ));
         heights.extend(busy_heights.into_items().filter(|height| *height >= first));
 
         begin(self.progress, "comparing blocks", heights.len() as u64);
@@ -174,8 +183,13 @@ impl<'a> Comparison<'a> {
         Ok(())
     }
 
+    /// Draws a sample of the blocks with transactions, by asking the old node about random heights.
     fn search_busy_heights(&self, first: u64) -> anyhow::Result<Sample<u64>> {
-        let heights = sample::heights(first, self.last, self.samples * SEARCHED_BLOCKS);
+        let heights = sample::heights(
+            first,
+            self.last_old_height,
+            self.sample_size * SEARCHED_BLOCKS_PER_SAMPLE,
+        );
         begin(
             self.progress,
             "looking for transactions",
@@ -186,7 +200,7 @@ impl<'a> Comparison<'a> {
             .old
             .batch::<U64>("eth_getBlockTransactionCountByNumber", params);
 
-        let mut busy = Sample::new(self.samples);
+        let mut busy = Sample::new(self.sample_size);
         for (height, count) in heights.iter().zip(counts) {
             if !count?.is_zero() {
                 busy.offer(&height.to_be_bytes(), *height);
@@ -201,7 +215,8 @@ impl<'a> Comparison<'a> {
         self.compare("eth_getBlockByHash", json!([block["hash"], false]))?;
         self.compared.blocks += 1;
 
-        // A party's node shows the private receipt, which stays behind.
+        // Skip private transactions: the node of a party to one shows its private receipt, which
+        // is not migrated.
         let transactions = block["transactions"].as_array().into_iter().flatten();
         let public: Vec<&Value> = transactions.filter(|tx| !is_private(tx)).collect();
         let stride = (public.len().saturating_sub(1) / (TRANSACTIONS_PER_BLOCK - 1)).max(1);
@@ -213,25 +228,25 @@ impl<'a> Comparison<'a> {
             let receipt = self.compare("eth_getTransactionReceipt", json!([hash]))?;
             self.compared.receipts += 1;
 
-            let of_log = &receipt["logs"][0]["address"];
-            emitter = emitter.or(Address::deserialize(of_log).ok());
+            let first_log_address = &receipt["logs"][0]["address"];
+            emitter = emitter.or(Address::deserialize(first_log_address).ok());
             let parties = [
                 &transaction["from"],
                 &transaction["to"],
                 &receipt["contractAddress"],
-                of_log,
+                first_log_address,
             ];
             for address in parties
                 .into_iter()
                 .filter_map(|party| Address::deserialize(party).ok())
             {
-                self.parties.offer(address.as_slice(), address);
+                self.transaction_parties.offer(address.as_slice(), address);
             }
         }
 
         if let Some(address) = emitter {
             let from = U64::from(height.saturating_sub(LOG_RANGE_BLOCKS).max(first));
-            let to = U64::from((height + LOG_RANGE_BLOCKS).min(self.last));
+            let to = U64::from((height + LOG_RANGE_BLOCKS).min(self.last_old_height));
             self.compare(
                 "eth_getLogs",
                 json!([{ "fromBlock": from, "toBlock": to, "address": address }]),
@@ -244,8 +259,8 @@ impl<'a> Comparison<'a> {
     /// Compares accounts and slots after the last old block with those of the new genesis.
     pub(super) fn compare_state(&mut self) -> anyhow::Result<()> {
         let chains = [
-            ("the old node", self.old, self.last),
-            ("the new chain", self.new, self.last + 1),
+            ("the old node", self.old, self.last_old_height),
+            ("the new chain", self.new, self.last_old_height + 1),
         ];
         for (name, node, height) in chains {
             if !node.has_state(height)? {
@@ -256,13 +271,13 @@ impl<'a> Comparison<'a> {
             }
         }
 
-        let drained =
+        let take_items =
             |sample: &mut Sample<Address>| mem::replace(sample, Sample::new(0)).into_items();
-        let accounts = drained(&mut self.accounts).chain(drained(&mut self.parties));
-        let accounts: BTreeSet<_> = accounts
+        let accounts: BTreeSet<_> = take_items(&mut self.template_accounts)
+            .chain(take_items(&mut self.transaction_parties))
             .filter(|address| !is_written_by_import(*address))
             .collect();
-        let mut slots: BTreeSet<_> = mem::replace(&mut self.slots, Sample::new(0))
+        let mut slots: BTreeSet<_> = mem::replace(&mut self.template_slots, Sample::new(0))
             .into_items()
             .collect();
 
@@ -270,7 +285,8 @@ impl<'a> Comparison<'a> {
         for address in accounts {
             self.compare_value("eth_getBalance", &[json!(address)])?;
             self.compare_value("eth_getTransactionCount", &[json!(address)])?;
-            if self.compare_value("eth_getCode", &[json!(address)])? != "0x" {
+            let has_code = self.compare_value("eth_getCode", &[json!(address)])? != "0x";
+            if has_code {
                 slots.extend((0..FIRST_SLOTS).map(|slot| (address, B256::with_last_byte(slot))));
             }
             self.compared.accounts += 1;
@@ -290,15 +306,16 @@ impl<'a> Comparison<'a> {
     fn compare(&mut self, method: &'static str, params: Value) -> anyhow::Result<Value> {
         let old: Value = self.old.get(method, &params)?;
         let new = self.ask_new(method, &params)?;
-        self.note(method, params, &old, &new);
+        self.record_if_different(method, params, &old, &new);
         Ok(old)
     }
 
-    /// As [`Self::compare`] for a call about the state, to whose parameters it adds each chain's block.
+    /// Makes a call about the state to both chains, and returns the old node's answer. The last
+    /// parameter is the last old block for the old node, and the genesis block for the new chain.
     fn compare_value(&mut self, method: &'static str, key: &[Value]) -> anyhow::Result<Value> {
-        let at = |height: u64| Value::from([key, &[json!(U64::from(height))]].concat());
-        let old: Value = self.old.get(method, &at(self.last))?;
-        let new = self.ask_new(method, &at(self.last + 1))?;
+        let params_at = |height: u64| Value::from([key, &[json!(U64::from(height))]].concat());
+        let old: Value = self.old.get(method, &params_at(self.last_old_height))?;
+        let new = self.ask_new(method, &params_at(self.last_old_height + 1))?;
 
         // Clients differ in the leading zeros of numbers and slots.
         let number = |value: &Value| {
@@ -306,8 +323,9 @@ impl<'a> Comparison<'a> {
                 .ok()
                 .filter(|_| method != "eth_getCode")
         };
-        if number(&old).is_none() || number(&old) != number(&new) {
-            self.note(method, at(self.last), &old, &new);
+        let is_same_number = number(&old).is_some() && number(&old) == number(&new);
+        if !is_same_number {
+            self.record_if_different(method, params_at(self.last_old_height), &old, &new);
         }
         Ok(old)
     }
@@ -322,11 +340,18 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    fn note(&mut self, method: &'static str, params: Value, old: &Value, new: &Value) {
+    /// Records a difference if the two answers are not equal.
+    fn record_if_different(
+        &mut self,
+        method: &'static str,
+        params: Value,
+        old: &Value,
+        new: &Value,
+    ) {
         let Some((at, old, new)) = first_difference(old, new) else {
             return;
         };
-        let quote = |value: &Value| value.to_string().chars().take(QUOTE_CHARS).collect();
+        let quote = |value: &Value| value.to_string().chars().take(MAX_QUOTED_CHARS).collect();
         self.differences.push(Difference {
             method,
             params,
@@ -337,11 +362,14 @@ impl<'a> Comparison<'a> {
     }
 }
 
-/// Returns whether the import gives an account other values than it had, which its report names.
+/// Returns whether the import changes this account on purpose. The import's report names such
+/// changes.
 fn is_written_by_import(address: Address) -> bool {
-    let mut standard = Selection::All.contracts().iter();
     [HISTORY_STORAGE_ADDRESS, FORKS_ADDRESS, PERMISSIONS_ADDRESS].contains(&address)
-        || standard.any(|contract| contract.address == address)
+        || Selection::All
+            .contracts()
+            .iter()
+            .any(|contract| contract.address == address)
 }
 
 /// Returns the JSON pointer of the first value that differs, and that value of both documents.
@@ -353,12 +381,14 @@ fn first_difference<'v>(old: &'v Value, new: &'v Value) -> Option<(String, &'v V
 
     let inner = match (old, new) {
         _ if old == new => return None,
-        (Value::Object(ours), Value::Object(theirs)) => {
-            let mut names = ours.keys().chain(theirs.keys());
-            names.find_map(|name| below(name, &old[name], &new[name]))
+        (Value::Object(old_fields), Value::Object(new_fields)) => old_fields
+            .keys()
+            .chain(new_fields.keys())
+            .find_map(|name| below(name, &old[name], &new[name])),
+        (Value::Array(old_items), Value::Array(new_items)) => {
+            (0..old_items.len().max(new_items.len()))
+                .find_map(|index| below(&index, &old[index], &new[index]))
         }
-        (Value::Array(ours), Value::Array(theirs)) => (0..ours.len().max(theirs.len()))
-            .find_map(|index| below(&index, &old[index], &new[index])),
         _ => None,
     };
     inner.or(Some((String::new(), old, new)))

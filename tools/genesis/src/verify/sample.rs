@@ -1,4 +1,4 @@
-//! Draws a few items from any number, each with the same chance.
+//! Draws a uniform random sample from any number of items.
 
 use std::{
     collections::BTreeMap,
@@ -10,7 +10,7 @@ use std::{
 pub(super) struct Sample<T> {
     size: usize,
     hasher: RandomState,
-    drawn: BTreeMap<u64, T>,
+    items_by_hash: BTreeMap<u64, T>,
 }
 
 impl<T> Sample<T> {
@@ -18,31 +18,31 @@ impl<T> Sample<T> {
         Self {
             size,
             hasher: RandomState::new(),
-            drawn: BTreeMap::new(),
+            items_by_hash: BTreeMap::new(),
         }
     }
 
     pub(super) fn offer(&mut self, key: &[u8], item: T) {
-        self.drawn.insert(self.hasher.hash_one(key), item);
-        if self.drawn.len() > self.size {
-            self.drawn.pop_last();
+        self.items_by_hash.insert(self.hasher.hash_one(key), item);
+        if self.items_by_hash.len() > self.size {
+            self.items_by_hash.pop_last();
         }
     }
 
     pub(super) fn into_items(self) -> impl Iterator<Item = T> {
-        self.drawn.into_values()
+        self.items_by_hash.into_values()
     }
 }
 
-/// Returns so many random heights from `first` to `last`, or all if there are no more.
+/// Returns `count` random heights from `first` to `last`, or every height in a shorter range.
 pub(super) fn heights(first: u64, last: u64, count: usize) -> Vec<u64> {
-    let all = last - first + 1;
-    if all <= count as u64 {
+    let range_len = last - first + 1;
+    if range_len <= count as u64 {
         return (first..=last).collect();
     }
 
     let hasher = RandomState::new();
     (0..count)
-        .map(|draw| first + hasher.hash_one(draw) % all)
+        .map(|draw| first + hasher.hash_one(draw) % range_len)
         .collect()
 }

@@ -10,7 +10,7 @@ fn chain(genesis: u8) -> ChainRef {
 }
 
 #[test]
-fn a_number_is_signed_for_one_record() {
+fn an_epoch_number_is_reserved_for_only_one_record() {
     let dir = tempfile::tempdir().unwrap();
     let key = dir.path().join("key");
     let signs = |genesis, number, head| {

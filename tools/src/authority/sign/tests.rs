@@ -14,7 +14,7 @@ struct Command {
 }
 
 #[test]
-fn a_number_gets_one_record_in_any_form_and_a_bare_digest_nothing() {
+fn only_one_record_per_epoch_is_signed_in_either_form_and_bare_digests_are_refused() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("key");
     std::fs::write(

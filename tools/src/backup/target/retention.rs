@@ -1,4 +1,4 @@
-//! Which single backups `--keep` may remove. Pure.
+//! Decides which single backups `--keep` may remove. This module does no I/O.
 
 use std::num::NonZeroUsize;
 
@@ -10,7 +10,7 @@ use crate::backup::single::Manifest;
 #[derive(Clone, Copy, Debug)]
 pub(in crate::backup) struct Retention {
     pub(in crate::backup) keep: NonZeroUsize,
-    /// Whether the last copy of an old block may go.
+    /// Whether the last copy of an old block may be removed.
     pub(in crate::backup) force: bool,
 }
 
@@ -26,42 +26,53 @@ pub(super) enum StillNeeded {
 impl Retention {
     /// Returns the backups beyond the newest `keep`, each with the reason to keep it, if any.
     ///
-    /// `new` always stays, whatever the clock says. `others` are those of its chain and kind, the
-    /// newest first. Only a backup that `is_intact` can stand in for another.
+    /// `new` always stays, even if another backup has a later timestamp. `others` are the remaining
+    /// backups of the same chain and kind, newest first. Only a backup that `is_intact` counts as a
+    /// copy of its blocks.
     pub(super) fn surplus<'a>(
         self,
         new: &Manifest,
         others: &'a [Manifest],
         is_intact: impl Fn(&Manifest) -> bool,
     ) -> Vec<(&'a Manifest, Option<StillNeeded>)> {
-        // A backup whose timelines are unknown may be on another branch, so it is no copy.
-        let blocks_on_line = |one: &Manifest| one.blocks_on(new.timelines.as_ref()?);
-        let as_copy = |one: &Manifest| blocks_on_line(one).filter(|_| is_intact(one));
-        let mut kept: Vec<BlockRanges> = others
+        // A backup whose timelines are unknown may be on another branch of the chain, so it does
+        // not count as a copy of any block.
+        let blocks_on_timeline = |backup: &Manifest| backup.blocks_on(new.timelines.as_ref()?);
+        let intact_blocks =
+            |backup: &Manifest| blocks_on_timeline(backup).filter(|_| is_intact(backup));
+        let mut blocks_in_others: Vec<BlockRanges> = others
             .iter()
-            .map(|one| as_copy(one).unwrap_or_default())
+            .map(|backup| intact_blocks(backup).unwrap_or_default())
             .collect();
-        let in_new = Some(new.blocks()).filter(|_| is_intact(new));
+        let blocks_in_new = Some(new.blocks()).filter(|_| is_intact(new));
 
-        // The oldest is judged first, so that of two with the same blocks the newer one stays.
+        // Start with the oldest, so that of two backups with the same blocks the newer one stays.
         let mut surplus = Vec::new();
         for (index, old) in others.iter().enumerate().skip(self.keep.get() - 1).rev() {
-            let own_copy = std::mem::take(&mut kept[index]);
-            let copies: BlockCopies<usize> =
-                kept.iter().chain(&in_new).cloned().enumerate().collect();
-            let last_copies = copies.missing(&blocks_on_line(old).unwrap_or_else(|| old.blocks()));
+            // Find the blocks that would be lost without this backup.
+            let blocks_in_old = std::mem::take(&mut blocks_in_others[index]);
+            let copies: BlockCopies<usize> = blocks_in_others
+                .iter()
+                .chain(&blocks_in_new)
+                .cloned()
+                .enumerate()
+                .collect();
+            let last_copies =
+                copies.missing(&blocks_on_timeline(old).unwrap_or_else(|| old.blocks()));
 
-            // A backup of the state alone is not meant to keep blocks.
-            let guards_history = !self.force && !old.summary.state_only;
+            // A state-only backup is not meant to preserve blocks.
+            let must_keep_last_copies = !self.force && !old.summary.state_only;
             let reason = if old.summary.height > new.summary.height {
                 Some(StillNeeded::LaterBlocks)
-            } else if guards_history && !last_copies.is_empty() {
+            } else if must_keep_last_copies && !last_copies.is_empty() {
                 Some(StillNeeded::LastCopy(last_copies))
             } else {
                 None
             };
+
+            // A backup that is kept counts as a copy again when the newer ones are examined.
             if reason.is_some() {
-                kept[index] = own_copy;
+                blocks_in_others[index] = blocks_in_old;
             }
             surplus.push((old, reason));
         }

@@ -1,6 +1,8 @@
-//! Checks that the registry's container can reach `BACKUP_URL`, and lets it write to a directory of the host.
+//! Checks that the registry's container can reach `BACKUP_URL`, and lets the registry write to a
+//! directory of the host.
 //!
-//! The directory keeps its owner, who can therefore read the archive. The registry writes as a member of its group.
+//! The directory keeps its owner, who can therefore read the archive. The registry writes as a
+//! member of the directory's group.
 
 use std::{
     fs::{self, Permissions},
@@ -17,10 +19,11 @@ use axolotl_service::backup_url::BackupUrl;
 
 use crate::local::IMAGE_USER;
 
-/// What an archive consists of. Other files in its directory stay as they are.
-const PARTS: [&str; 5] = ["key.age", "genesis.age", "bases", "blocks", "registry"];
+/// The top-level entries of an archive. Other files in its directory keep their permissions.
+const ARCHIVE_ENTRIES: [&str; 5] = ["key.age", "genesis.age", "bases", "blocks", "registry"];
 
-/// Refuses a place that would never get a backup. `mounted` is the host's directory that Compose mounts.
+/// Refuses a URL to which the registry's container could never write a backup. `mounted` is the
+/// host's directory that Compose mounts.
 pub(super) fn check(
     url: &BackupUrl,
     mounted: Option<&str>,
@@ -42,26 +45,32 @@ pub(super) fn check(
     Ok(())
 }
 
-/// Lets the images' user write to the mounted directory, and continue an archive that another user started there.
+/// Lets the containers' user write to the mounted directory, and continue an archive that another
+/// user started there.
 pub(super) fn share(directory: &Path) -> anyhow::Result<()> {
     let Ok(entries) = fs::read_dir(directory) else {
         anyhow::bail!(
             "BACKUP_URL is no directory that a container can read; check its path and permissions"
         );
     };
+
     let is_empty = entries
         .flatten()
         .all(|entry| entry.file_name() == "lost+found");
     ensure!(
-        is_empty || Archive::is_in(directory) || allows(&fs::metadata(directory)?, 0o7),
+        is_empty || Archive::is_in(directory) || image_user_has(&fs::metadata(directory)?, 0o7),
         "BACKUP_URL holds other files, which the registry must not get access to; name an empty directory"
     );
-    let mut parts = PARTS
+
+    let mut archive_paths = ARCHIVE_ENTRIES
         .iter()
         .map(|name| directory.join(name))
         .filter(|path| path.exists() && Archive::is_in(directory));
-    let shared = grant(directory).and_then(|_| parts.try_for_each(|path| grant_all(&path)));
-    // Storage that fails must not keep the chain down. The registry reports the lag.
+    let shared = grant_access(directory)
+        .and_then(|_| archive_paths.try_for_each(|path| grant_access_recursively(&path)));
+
+    // Only warn, because failing backup storage must not keep the chain from starting. The registry
+    // reports that the backup lags behind.
     if let Err(error) = shared {
         output::note(&format!(
             "warning: BACKUP_URL: {}; make it writable for user {IMAGE_USER}",
@@ -71,8 +80,8 @@ pub(super) fn share(directory: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Whether the images' user has these permission bits.
-fn allows(file: &fs::Metadata, bits: u32) -> bool {
+/// Returns whether the containers' user has the permission `bits` (`0o7` is `rwx`) on a file.
+fn image_user_has(file: &fs::Metadata, bits: u32) -> bool {
     let shift = match (file.uid(), file.gid()) {
         (IMAGE_USER, _) => 6,
         (_, IMAGE_USER) => 3,
@@ -81,11 +90,12 @@ fn allows(file: &fs::Metadata, bits: u32) -> bool {
     (file.mode() >> shift) & bits == bits
 }
 
-/// Makes a directory writable, or a file readable. Returns whether it is a directory.
-fn grant(path: &Path) -> Result<bool, FileError> {
+/// Makes a directory writable, or a file readable, for the containers' user. Returns whether `path`
+/// is a directory.
+fn grant_access(path: &Path) -> Result<bool, FileError> {
     let file = fs::symlink_metadata(path).at("look at", path)?;
     let bits = if file.is_dir() { 0o7 } else { 0o4 };
-    if !file.is_symlink() && !allows(&file, bits) {
+    if !file.is_symlink() && !image_user_has(&file, bits) {
         chown(path, None, Some(IMAGE_USER))
             .and_then(|()| {
                 fs::set_permissions(path, Permissions::from_mode(file.mode() | (bits << 3)))
@@ -95,10 +105,11 @@ fn grant(path: &Path) -> Result<bool, FileError> {
     Ok(file.is_dir())
 }
 
-fn grant_all(path: &Path) -> Result<(), FileError> {
-    if grant(path)? {
+fn grant_access_recursively(path: &Path) -> Result<(), FileError> {
+    let is_directory = grant_access(path)?;
+    if is_directory {
         for entry in fs::read_dir(path).at("list", path)? {
-            grant_all(&entry.at("list", path)?.path())?;
+            grant_access_recursively(&entry.at("list", path)?.path())?;
         }
     }
     Ok(())

@@ -6,7 +6,7 @@ use axolotl_common::{
 use serde_json::{Value, json};
 
 use super::*;
-use crate::doctor::observe::{Members, Unseen};
+use crate::doctor::observe::{ObservationError, ValidatorSet};
 
 fn key(seed: u8) -> PublicKey {
     KeyPair::from_seed(&[seed; 32]).public()
@@ -47,11 +47,11 @@ fn facts() -> Observations {
         registry: Some(RegistryFacts {
             url: "http://registry:9090".to_owned(),
             status: Ok(Box::new(registry::read_status(status()).unwrap())),
-            ahead_ms: Some(0),
-            resolved: Ok(vec![[10, 0, 0, 2].into()]),
-            is_name: true,
-            unresolved_nodes: Vec::new(),
-            replica_faults: Vec::new(),
+            clock_ahead_ms: Some(0),
+            resolved_addresses: Ok(vec![[10, 0, 0, 2].into()]),
+            has_host_name: true,
+            unresolved_node_names: Vec::new(),
+            other_replica_errors: Vec::new(),
         }),
         ports: PortFacts {
             http: (8080, Listener::Node),
@@ -60,7 +60,7 @@ fn facts() -> Observations {
         },
         node: Some((
             own(),
-            Members {
+            ValidatorSet {
                 quorum: 3,
                 keys: (1..=4).map(key).collect(),
             },
@@ -69,11 +69,11 @@ fn facts() -> Observations {
             path: "/data".into(),
             is_data_dir: true,
             free_bytes: Ok(50 << 30),
-            writable: true,
+            is_writable: true,
         },
-        stored_genesis: Some(Ok(Hash([7; 32]))),
-        template: None,
-        republishing: None,
+        stored_genesis_hash: Some(Ok(Hash([7; 32]))),
+        template_differences: None,
+        republishing_warning: None,
         own_conditions: None,
     }
 }
@@ -128,8 +128,8 @@ fn node(facts: &mut Observations) -> &mut NodeSelfStatus {
     &mut facts.node.as_mut().unwrap().0
 }
 
-fn unseen<T>(why: &'static str) -> Result<T, Unseen> {
-    Err(Unseen::new(anyhow::anyhow!(why)))
+fn observation_error<T>(why: &'static str) -> Result<T, ObservationError> {
+    Err(ObservationError::new(anyhow::anyhow!(why)))
 }
 
 #[test]
@@ -146,27 +146,30 @@ fn a_healthy_system_is_ok_in_each_line() {
 }
 
 #[test]
-fn the_registry() {
+fn registry_faults_are_reported() {
     use CheckResult::{Fail, Warn};
     let finding = after("registry", |facts| {
-        registry(facts).status = unseen("no registry answers at X\nsecond line");
-        registry(facts).ahead_ms = None;
+        registry(facts).status = observation_error("no registry answers at X\nsecond line");
+        registry(facts).clock_ahead_ms = None;
     });
     expect(&finding, Fail, "--without-registry");
     assert!(!finding.found.contains("second line"));
     let finding = after("registry", |facts| {
-        registry(facts).status = unseen("no registry answers at X");
-        registry(facts).replica_faults = vec![Unseen::new(anyhow::anyhow!("nor at Y"))];
+        registry(facts).status = observation_error("no registry answers at X");
+        registry(facts).other_replica_errors =
+            vec![ObservationError::new(anyhow::anyhow!("nor at Y"))];
     });
     expect(&finding, Fail, "restore the site");
     let finding = after("registry", |facts| {
-        registry(facts).status = Err(Unseen::new(axolotl_client::registry::RegistryRefusal {
-            reason: None,
-            is_of_command: false,
-            url: "X".into(),
-            code: reqwest::StatusCode::UNAUTHORIZED,
-            detail: "no token".into(),
-        }));
+        registry(facts).status = Err(ObservationError::new(
+            axolotl_client::registry::RegistryRefusal {
+                reason: None,
+                is_of_command: false,
+                url: "X".into(),
+                code: reqwest::StatusCode::UNAUTHORIZED,
+                detail: "no token".into(),
+            },
+        ));
     });
     expect(&finding, Fail, "--read-token-file");
     let finding = after("registry", |facts| {
@@ -182,21 +185,21 @@ fn the_registry() {
 }
 
 #[test]
-fn dns() {
+fn unresolved_names_are_reported() {
     let finding = after("dns", |facts| {
-        registry(facts).resolved = unseen("no such name");
+        registry(facts).resolved_addresses = observation_error("no such name");
     });
     expect(&finding, CheckResult::Fail, "axolotl_blockchain");
     let finding = after("dns", |facts| {
-        registry(facts).unresolved_nodes = vec!["node1".into(), "node2".into()];
+        registry(facts).unresolved_node_names = vec!["node1".into(), "node2".into()];
     });
     expect(&finding, CheckResult::Warn, "node1, node2");
-    let finding = after("dns", |facts| registry(facts).is_name = false);
+    let finding = after("dns", |facts| registry(facts).has_host_name = false);
     expect(&finding, CheckResult::Ok, "by its address");
 }
 
 #[test]
-fn ports() {
+fn closed_or_foreign_ports_are_reported() {
     let finding = after("ports", |facts| {
         facts.ports.http.1 = Listener::Nobody;
         facts.ports.rpc.1 = Listener::Nobody;
@@ -215,7 +218,7 @@ fn ports() {
 }
 
 #[test]
-fn disk() {
+fn a_full_damaged_or_unwritable_disk_is_reported() {
     for (free, verdict) in [
         (10 << 20, CheckResult::Fail),
         (500 << 20, CheckResult::Warn),
@@ -226,32 +229,34 @@ fn disk() {
     }
     let finding = after("disk", |facts| node(facts).damaged_blocks = 2);
     expect(&finding, CheckResult::Fail, "2 stored blocks are damaged");
-    let finding = after("disk", |facts| facts.disk.writable = false);
+    let finding = after("disk", |facts| facts.disk.is_writable = false);
     expect(&finding, CheckResult::Fail, "not writable");
     let finding = after("disk", |facts| {
-        facts.disk.free_bytes = unseen("No such file or directory");
-        facts.disk.writable = false;
+        facts.disk.free_bytes = observation_error("No such file or directory");
+        facts.disk.is_writable = false;
     });
     expect(&finding, CheckResult::Warn, "DATA_DIR");
 }
 
 #[test]
-fn clock() {
+fn clock_skew_is_reported() {
     for (ahead, verdict, words) in [
         (45_000, CheckResult::Fail, "45.0 s ahead of"),
         (-3_600_000, CheckResult::Fail, "3600.0 s behind"),
         (-5_000, CheckResult::Warn, "5.0 s behind"),
         (1_999, CheckResult::Ok, "in sync"),
     ] {
-        let finding = after("clock", |facts| registry(facts).ahead_ms = Some(ahead));
+        let finding = after("clock", |facts| {
+            registry(facts).clock_ahead_ms = Some(ahead);
+        });
         expect(&finding, verdict, words);
     }
-    let finding = after("clock", |facts| registry(facts).ahead_ms = None);
+    let finding = after("clock", |facts| registry(facts).clock_ahead_ms = None);
     expect(&finding, CheckResult::Warn, "sent no time");
 }
 
 #[test]
-fn peers() {
+fn unreachable_validators_are_reported() {
     let finding = after("peers", |facts| {
         node(facts).reachable_peers.clear();
         node(facts).peer_count = 0;
@@ -270,7 +275,7 @@ fn peers() {
 }
 
 #[test]
-fn vote() {
+fn nodes_that_do_not_vote_are_reported() {
     let finding = after("vote", |facts| {
         node(facts).unfit_reason = Some(Notice::new(
             "unfit_missing_log",
@@ -318,30 +323,30 @@ fn vote() {
 }
 
 #[test]
-fn genesis() {
+fn a_different_or_missing_genesis_is_reported() {
     let finding = after("genesis", |facts| {
         node(facts).genesis_hash = Some(Hash([8; 32]));
-        facts.stored_genesis = None;
+        facts.stored_genesis_hash = None;
     });
     expect(&finding, CheckResult::Fail, "another chain");
     let finding = after("genesis", |facts| {
-        facts.stored_genesis = Some(Ok(Hash([8; 32])));
+        facts.stored_genesis_hash = Some(Ok(Hash([8; 32])));
     });
     expect(&finding, CheckResult::Fail, "the data directory");
     let finding = after("genesis", |facts| {
-        facts.stored_genesis = Some(unseen("genesis.json: not JSON"));
+        facts.stored_genesis_hash = Some(observation_error("genesis.json: not JSON"));
     });
     expect(&finding, CheckResult::Fail, "not JSON");
     let finding = after("genesis", |facts| {
         set_status(facts, "/genesis_hash", Value::Null);
         node(facts).genesis_hash = None;
-        facts.stored_genesis = None;
+        facts.stored_genesis_hash = None;
     });
     expect(&finding, CheckResult::Warn, "none yet");
 }
 
 #[test]
-fn version() {
+fn mixed_versions_are_reported() {
     let finding = after("version", |facts| {
         node(facts).software_version = "0.0.1".into();
     });
@@ -362,7 +367,7 @@ fn a_node_that_does_not_answer_is_one_failure() {
     facts.node = None;
     facts.ports.http.1 = Listener::Nobody;
     facts.ports.rpc.1 = Listener::Nobody;
-    facts.stored_genesis = None;
+    facts.stored_genesis_hash = None;
     let findings = judge(&facts);
     let failed: Vec<&str> = findings
         .iter()
@@ -387,7 +392,7 @@ fn a_machine_with_a_gateway_needs_no_node_at_the_usual_ports() {
         facts.ports.rpc.1 = Listener::Gateway { is_ready };
         facts.ports.http.1 = Listener::Nobody;
         facts.ports.p2p.1 = Listener::Nobody;
-        registry(facts).unresolved_nodes = vec!["node2".to_owned()];
+        registry(facts).unresolved_node_names = vec!["node2".to_owned()];
     };
     let found = after("ports", |facts| gateway(facts, true));
     expect(
@@ -411,8 +416,12 @@ fn a_machine_with_a_gateway_needs_no_node_at_the_usual_ports() {
 #[test]
 fn a_chain_of_another_template_is_a_fault() {
     let differs = vec!["config.chainId: 1, the chain has 2".to_owned()];
-    let found = after("genesis", |facts| facts.template = Some(Ok(differs)));
+    let found = after("genesis", |facts| {
+        facts.template_differences = Some(Ok(differs));
+    });
     expect(&found, CheckResult::Fail, "the chain has 2");
-    let same = after("genesis", |facts| facts.template = Some(Ok(Vec::new())));
+    let same = after("genesis", |facts| {
+        facts.template_differences = Some(Ok(Vec::new()));
+    });
     expect(&same, CheckResult::Ok, "");
 }

@@ -20,6 +20,7 @@ pub(crate) fn output(command: &mut Command) -> anyhow::Result<String> {
             }
             _ => anyhow!("{program}: {error}"),
         })?;
+
     ensure!(
         output.status.success(),
         "{program} failed: {}",
@@ -28,7 +29,7 @@ pub(crate) fn output(command: &mut Command) -> anyhow::Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
-/// Runs `docker`.
+/// Runs `docker`, and returns its standard output.
 pub(crate) fn docker(arguments: &[&str]) -> anyhow::Result<String> {
     output(Command::new("docker").args(arguments))
 }
@@ -46,10 +47,9 @@ pub(crate) fn each(command: &[&str], objects: &[String]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Checks that an engine answers.
+/// Checks that the Docker engine answers.
 pub(crate) fn check_engine() -> anyhow::Result<()> {
-    let version = docker(&["version", "--format", "{{.Server.Version}}"]);
-    version
+    docker(&["version", "--format", "{{.Server.Version}}"])
         .map(drop)
         .context("the Docker engine does not answer; start it, and be root or in the group docker")
 }
@@ -66,7 +66,7 @@ pub(crate) fn log_tail(container: &str) -> String {
     )
 }
 
-/// Returns the variables of a container.
+/// Returns the environment variables of a container.
 pub(crate) fn variables(container: &str) -> anyhow::Result<BTreeMap<String, String>> {
     let lines = list(&[
         "inspect",
@@ -74,8 +74,10 @@ pub(crate) fn variables(container: &str) -> anyhow::Result<BTreeMap<String, Stri
         "{{range .Config.Env}}{{println .}}{{end}}",
         container,
     ])?;
-    let pairs = lines.iter().filter_map(|line| line.split_once('='));
-    Ok(pairs
+
+    Ok(lines
+        .iter()
+        .filter_map(|line| line.split_once('='))
         .map(|(name, value)| (name.to_owned(), value.to_owned()))
         .collect())
 }

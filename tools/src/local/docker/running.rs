@@ -1,4 +1,4 @@
-//! The chains of containers that an engine has.
+//! Finds the chains that have containers on the Docker engine.
 
 use std::net::SocketAddr;
 
@@ -11,18 +11,18 @@ use super::{
     client::{docker, list},
 };
 
-/// The services of one Compose project. One that does not run has no address.
+/// The services of one Compose project. A service that is not running has no address.
 #[derive(Clone, Debug)]
 pub(crate) struct Containers {
     pub(crate) network: String,
-    /// What their names start with.
+    /// The common prefix of the containers' names.
     pub(crate) prefix: String,
     pub(crate) registry: Option<SocketAddr>,
     pub(crate) gateway: Option<SocketAddr>,
 }
 
 impl Containers {
-    /// Lists the chains that have a registry's container.
+    /// Lists the chains that have a registry container, running or not.
     pub(crate) fn all() -> anyhow::Result<Vec<Self>> {
         let format = format!("{{{{.Names}}}}|{{{{.Label \"{NETWORK}\"}}}}|{{{{.Ports}}}}");
         let lines = list(&[
@@ -37,6 +37,7 @@ impl Containers {
             .iter()
             .filter_map(|line| line.split('|').collect::<Vec<_>>().try_into().ok())
             .collect();
+
         let chains = rows.iter().filter_map(|[name, network, ports]| {
             let prefix = name.strip_suffix("registry")?;
             let gateway = rows
@@ -45,19 +46,20 @@ impl Containers {
             Some(Self {
                 network: (*network).to_owned(),
                 prefix: prefix.to_owned(),
-                registry: published(ports, "->9090/tcp"),
-                gateway: gateway.and_then(|[.., ports]| published(ports, "->8545/tcp")),
+                registry: published_address(ports, "->9090/tcp"),
+                gateway: gateway.and_then(|[.., ports]| published_address(ports, "->8545/tcp")),
             })
         });
         Ok(chains.collect())
     }
 }
 
-/// Finds a port in a list such as `8080/tcp, 127.0.0.1:9190->9090/tcp`.
-fn published(ports: &str, target: &str) -> Option<SocketAddr> {
+/// Returns the host address at which a container's port is published. `ports` is Docker's list,
+/// such as `8080/tcp, 127.0.0.1:9190->9090/tcp`.
+fn published_address(ports: &str, container_port_suffix: &str) -> Option<SocketAddr> {
     let address: SocketAddr = ports
         .split(", ")
-        .find_map(|port| port.strip_suffix(target)?.parse().ok())?;
+        .find_map(|port| port.strip_suffix(container_port_suffix)?.parse().ok())?;
     Some((asked_at(address.ip()), address.port()).into())
 }
 

@@ -13,15 +13,23 @@ fn only_its_own_ready_zone_may_be_switched_off() {
         (Some(("a", Ending)), Failed, Pending),
         (Some(("a", Expired)), Failed, Pending),
     ] {
-        let found = shown.map(|(zone, phase)| MaintenanceStatus {
+        let maintenance = shown.map(|(zone, phase)| MaintenanceStatus {
             zone: zone.parse().unwrap(),
             phase,
             expires_at: String::new(),
             nodes: Vec::new(),
             waits_for: None,
         });
-        assert_eq!(beginning(&own, found.as_ref()).stage, begin, "{shown:?}");
-        assert_eq!(ending(&own, found.as_ref()).stage, end, "{shown:?}");
+        assert_eq!(
+            progress_of_begin(&own, maintenance.as_ref()).stage,
+            begin,
+            "{shown:?}"
+        );
+        assert_eq!(
+            progress_of_end(&own, maintenance.as_ref()).stage,
+            end,
+            "{shown:?}"
+        );
     }
 }
 

@@ -1,4 +1,4 @@
-//! Asks before a contract decides who may send.
+//! Asks for confirmation before a contract gets to decide who may send transactions.
 
 use alloy_primitives::{Address, Bytes};
 use anyhow::ensure;
@@ -9,7 +9,8 @@ use serde_json::json;
 use super::administrators::node_of;
 use crate::operate::Operation;
 
-/// Refuses an address without code, which would refuse every sender, and confirms any other.
+/// Asks the operator to confirm `contract`. Fails if the address has no code, because it would then
+/// refuse every sender.
 pub(super) async fn confirm(
     operation: &Operation<'_>,
     contract: AccountAddress,
@@ -17,7 +18,7 @@ pub(super) async fn confirm(
 ) -> anyhow::Result<()> {
     let contract = Address::from(contract.0);
     let status = operation.registry.status().await?;
-    let code = async {
+    let fetch_code = async {
         let node = node_of(&operation.target, &status, sources).await?;
         let code: Bytes = node.get("eth_getCode", json!([contract, "latest"])).await?;
         anyhow::Ok(code)
@@ -27,7 +28,7 @@ pub(super) async fn confirm(
         "Only administrators, and transactions that {contract} allows, can then be in a block. \
          `account-rules=none` undoes that."
     );
-    match code.await {
+    match fetch_code.await {
         Ok(code) => ensure!(
             !code.is_empty(),
             "account-rules: {contract} has no code, so it would refuse every sender; deploy the contract first, or \

@@ -1,4 +1,4 @@
-//! Asks before an account becomes an administrator that may be a typo.
+//! Asks for confirmation of a change of administrators, whose addresses may be mistyped.
 
 use alloy_primitives::{Address, U256};
 use anyhow::Context;
@@ -16,7 +16,8 @@ use crate::{
     operate::Operation,
 };
 
-/// Confirms switching permissions on, and any administrator that has never sent a transaction, or is to lose a role that it lacks.
+/// Asks the operator to confirm if the change switches permissions on, or if an address looks wrong
+/// or cannot be checked.
 pub(super) async fn confirm(
     operation: &Operation<'_>,
     roles: &AdministratorChanges,
@@ -30,12 +31,14 @@ pub(super) async fn confirm(
              then send transactions. Without owners or offline keys, nobody else can ever replace them."
         ));
     }
-    let doubts = doubts(&operation.target, &status, roles, sources).await;
-    lines.extend(doubts.unwrap_or_else(|error| {
+
+    let warnings = address_warnings(&operation.target, &status, roles, sources).await;
+    lines.extend(warnings.unwrap_or_else(|error| {
         vec![format!(
             "Could not check the addresses for typos: {error:#}\nAXOLOTL_RPC and RPC_TOKEN_FILE name a node and its token."
         )]
     }));
+
     if lines.is_empty() {
         Ok(())
     } else {
@@ -56,6 +59,7 @@ pub(super) async fn node_of(
             rpc_token_file: setting("RPC_TOKEN_FILE").map(Into::into),
         },
     };
+
     let node = match target {
         Target::Local(chain) if chain.gateway.is_some() => {
             locate::rpc_at(target, &endpoint, sources)?
@@ -72,6 +76,7 @@ pub(super) async fn node_of(
             locate::rpc_at(&Target::Url { url }, &endpoint, sources)?
         }
     };
+
     anyhow::ensure!(
         Some(node.chain_id().await?) == status.chain_id,
         "{} serves another chain",
@@ -80,26 +85,31 @@ pub(super) async fn node_of(
     Ok(node)
 }
 
-async fn doubts(
+/// Returns a warning for each new administrator that has never sent a transaction or cannot pay for
+/// gas, and for each account that is to lose a role that it does not have.
+async fn address_warnings(
     target: &Target,
     status: &StatusResponse,
     roles: &AdministratorChanges,
     sources: &Sources,
 ) -> anyhow::Result<Vec<String>> {
     let node = node_of(target, status, sources).await?;
-    let (mut doubts, has_fees) = (Vec::new(), super::of(status)?.in_force.base_fee_floor > 0);
+    let has_fees = super::of(status)?.in_force.base_fee_floor > 0;
+
+    let mut warnings = Vec::new();
     for account in roles.grant.iter().map(|account| Address::from(account.0)) {
         if node.nonce(account).await? == 0 {
-            doubts.push(format!(
+            warnings.push(format!(
                 "{account} has never sent a transaction on this chain, so it may be mistyped."
             ));
         }
         if has_fees && node.balance(account).await?.is_zero() {
-            doubts.push(format!(
+            warnings.push(format!(
                 "{account} has no ether to pay for gas; fund it first, or set base-fee-floor=0 too."
             ));
         }
     }
+
     for account in roles.revoke.iter().map(|account| Address::from(account.0)) {
         let role: U256 = node
             .get(
@@ -108,10 +118,10 @@ async fn doubts(
             )
             .await?;
         if role.is_zero() {
-            doubts.push(format!(
+            warnings.push(format!(
                 "{account} has no role to lose, so it may be mistyped."
             ));
         }
     }
-    Ok(doubts)
+    Ok(warnings)
 }

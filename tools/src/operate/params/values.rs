@@ -1,4 +1,4 @@
-//! Chain parameters as people type them.
+//! Parses chain parameters from the command line.
 
 #[cfg(test)]
 mod tests;
@@ -15,25 +15,30 @@ use strum::VariantNames;
 
 /// Reads assignments such as `gas-limit=30000000`.
 pub(crate) fn read_update(assignments: &[String]) -> anyhow::Result<ParamsUpdate> {
-    let (mut update, mut named) = (ParamsUpdate::default(), Vec::new());
+    let mut update = ParamsUpdate::default();
+    let mut seen_params = Vec::new();
+
     for assignment in assignments {
         let (name, text) = assignment.split_once('=').with_context(|| {
             format!("{assignment:?}: expected NAME=VALUE, such as gas-limit=30000000")
         })?;
-        let param: Param =
-            (name.trim().to_lowercase().replace('_', "-").parse()).map_err(|_| {
-                anyhow!(
-                    "unknown parameter {name:?}; there are {}",
-                    Param::VARIANTS.join(", ")
-                )
-            })?;
-        ensure!(!named.contains(&param), "{param} is named twice");
-        named.push(param);
+        let normalised_name = name.trim().to_lowercase().replace('_', "-");
+        let param: Param = normalised_name.parse().map_err(|_| {
+            anyhow!(
+                "unknown parameter {name:?}; there are {}",
+                Param::VARIANTS.join(", ")
+            )
+        })?;
+
+        ensure!(!seen_params.contains(&param), "{param} is named twice");
+        seen_params.push(param);
+
         assign(&mut update, param, text.trim()).with_context(|| format!("{param}={text:?}"))?;
     }
     Ok(update)
 }
 
+/// Parses `text` as a value of `param`, and stores the value in `update`.
 fn assign(update: &mut ParamsUpdate, param: Param, text: &str) -> anyhow::Result<()> {
     let size = || {
         let size = value::size(text).or_else(|| value::number(text).ok());
@@ -48,6 +53,7 @@ fn assign(update: &mut ParamsUpdate, param: Param, text: &str) -> anyhow::Result
         u64::try_from(time.as_millis()).context("too long")
     };
     let wei = || text.parse::<Amount>().map(|amount| amount.0);
+
     match param {
         Param::GasLimit => {
             update.gas_limit = Some(value::number(text).map_err(anyhow::Error::msg)?);
@@ -98,11 +104,13 @@ fn assign(update: &mut ParamsUpdate, param: Param, text: &str) -> anyhow::Result
                     None => roles.grant.push(typed_address(account).context(advice)?),
                 }
             }
-            // Another order must not make another proposal.
+
+            // Sort the accounts, so that the same accounts in any order make the same proposal.
             roles.grant.sort_by_key(|account| account.0);
             roles.revoke.sort_by_key(|account| account.0);
+
             match (&roles.grant[..], &roles.revoke[..]) {
-                // Every release reads this form.
+                // Use the field for a single administrator if possible: every release can read it.
                 ([only], []) => update.permissions_administrator = Some(*only),
                 ([], _) => bail!(
                     "name an account that stays or becomes an administrator too, so that one is certain to remain"

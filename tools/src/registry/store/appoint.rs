@@ -1,6 +1,8 @@
-//! `axolotl registry store appoint`: changes the authority in the store, then the files in the data directory.
+//! `axolotl registry store appoint`: changes the authority key in the store, then the files in the
+//! data directory.
 //!
-//! The key file comes last, and a registry whose key is not the store's does not start. So an interrupted run is repeated.
+//! The key file is written last, and a registry does not start if its key differs from the store's.
+//! So no registry runs on a half-finished change, and the operator repeats the command.
 
 use std::{
     fs,
@@ -53,6 +55,7 @@ impl AppointArgs {
                 "specify the new key with exactly one of --authority-key and AUTHORITY_COMMAND"
             ),
         };
+
         let file = &self.appointment;
         let appointment = read_appointment(file)?.with_context(|| missing(file))?;
         ensure!(
@@ -62,19 +65,18 @@ impl AppointArgs {
             appointment.authority_key,
             key.public()
         );
-        // No registry could start with a signer that fails this.
+
+        // Test the signer: no registry could start if it cannot derive its secrets from the key.
         key.derive().await?;
         Ok((key, *appointment))
     }
 }
 
-/// Runs the command; returns what it prints.
+/// Runs the command, and returns the text to print.
 pub(super) async fn run(args: &AppointArgs) -> anyhow::Result<String> {
     let secrets = &args.registry.secrets;
-    let (data_dir, key_path) = (
-        &secrets.token.data_dir,
-        std::path::absolute(secrets.key_path())?,
-    );
+    let data_dir = &secrets.token.data_dir;
+    let key_path = std::path::absolute(secrets.key_path())?;
     let password = password::of_keys(secrets.key_password_file.as_deref())?;
     let password = password.as_ref().map(|password| password.as_str());
     let (key, appointment) = args.read(password).await?;
@@ -83,6 +85,7 @@ pub(super) async fn run(args: &AppointArgs) -> anyhow::Result<String> {
         "{}: no registry found; specify its directory with --data-dir",
         data_dir.display()
     );
+
     let witness = WitnessFile::open(data_dir)?;
     let installed = Installed {
         key: read_key(&key_path, password)?.map(|old| old.public()),
@@ -99,18 +102,21 @@ pub(super) async fn run(args: &AppointArgs) -> anyhow::Result<String> {
     )
     .await?;
 
+    // These files derive from the authority key, so the new key invalidates them.
     for derived in ["join_token", "ca.pem"] {
-        remove(&data_dir.join(derived))?;
+        remove_durably(&data_dir.join(derived))?;
     }
+
     let text = serde_json::to_vec_pretty(&appointment)?;
     replace(&appointment_path(data_dir), 0o644, &text)?;
     match &key {
         AuthorityKey::Here(key) => {
             replace(&key_path, 0o600, key_file::write(key, password).as_bytes())?;
         }
-        AuthorityKey::Outside(_) if has_old_key => remove(&key_path)?,
+        AuthorityKey::Outside(_) if has_old_key => remove_durably(&key_path)?,
         AuthorityKey::Outside(_) => {}
     }
+
     Ok(format!(
         "The store {} belongs to authority {}, generation {}, and {} is ready for it.\nRun this on every replica and start them. \
          Then give nodes the new join_token, and gateways and tools the new ca.pem.\n",
@@ -121,19 +127,22 @@ pub(super) async fn run(args: &AppointArgs) -> anyhow::Result<String> {
     ))
 }
 
-/// Rotates the store in etcd or in the data directory. Returns whether it has changed.
+/// Rotates the authority key of the store, which is in etcd or in the data directory. Returns
+/// whether the store changed.
 async fn change_store(
     args: &StoreCommandArgs,
     witness: WitnessFile,
     appointment: Appointment,
     installed: Installed,
 ) -> anyhow::Result<bool> {
-    let (data_dir, mut seen) = (&args.secrets.token.data_dir, witness.get());
+    let data_dir = &args.secrets.token.data_dir;
+    let mut witnessed = witness.get();
     let directory = store::directory(data_dir);
     let local = directory
         .is_dir()
         .then(|| Store::open_any(&directory))
         .transpose()?;
+
     if args.store.store_url.is_none() {
         let Some(mut local) = local.filter(|_| !witness::path(data_dir).exists()) else {
             bail!(
@@ -141,8 +150,9 @@ async fn change_store(
                 data_dir.display()
             );
         };
-        return Ok(rotate(&mut local, &appointment, &installed, &seen)?);
+        return Ok(rotate(&mut local, &appointment, &installed, &witnessed)?);
     }
+
     if let Some(local) = local {
         ensure!(
             local.is_vacant()? || local.is_moved()?,
@@ -151,30 +161,44 @@ async fn change_store(
         );
     }
     let etcd = args.etcd()?;
-    // A replica that missed the change catches up while the others run.
-    let (tables, asked_ms) = (SharedTables::load(&etcd).await?, wall_ms());
-    let mut probe = seen;
-    probe
-        .observe(tables.position(), asked_ms..asked_ms)
+
+    // Check first, without taking the leader key, whether the store is rotated already. This lets a
+    // replica that missed the change catch up while the other replicas run.
+    let tables = SharedTables::load(&etcd).await?;
+    let read_at_ms = wall_ms();
+    let mut witnessed_copy = witnessed;
+    witnessed_copy
+        .observe(tables.position(), read_at_ms..read_at_ms)
         .map_err(WitnessError::from)?;
     if is_done(&Store::shared(tables), &appointment, &installed) {
         return Ok(false);
     }
-    // The write supersedes nothing, or it would make replicas accept a restored snapshot of etcd.
+
+    // Unlike the writes of `exclusively`, this write must not supersede what replicas have seen, or
+    // it would make them accept a restored snapshot of etcd.
     as_leader(&etcd, move |tables| {
-        let (position, now) = (tables.position(), wall_ms());
-        seen.observe(position, now..now)
+        let position = tables.position();
+        let now_ms = wall_ms();
+        witnessed
+            .observe(position, now_ms..now_ms)
             .map_err(WitnessError::from)?;
-        let is_changed = rotate(&mut Store::shared(tables), &appointment, &installed, &seen)?;
-        // Otherwise a replica that starts late would have missed two writes, and delete the lease.
-        witness.observe(position, now)?;
+        let is_changed = rotate(
+            &mut Store::shared(tables),
+            &appointment,
+            &installed,
+            &witnessed,
+        )?;
+
+        // Record the position in the witness file. Otherwise a replica that starts late would have
+        // missed two writes, and would delete the lease.
+        witness.observe(position, now_ms)?;
         Ok(is_changed)
     })
     .await
 }
 
 /// Removes a file durably, if it exists.
-fn remove(file: &Path) -> anyhow::Result<()> {
+fn remove_durably(file: &Path) -> anyhow::Result<()> {
     match fs::remove_file(file) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         removed => removed

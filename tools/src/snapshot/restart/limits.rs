@@ -1,11 +1,12 @@
-//! From which blocks a chain may restart, and with which epoch. Pure.
+//! Decides from which blocks a chain may restart, and with which epoch number. Does no I/O.
 //!
-//! `axolotl restore` enforces these limits, and `axolotl backup list` shows the heights that they exclude.
+//! `axolotl restore` enforces these limits, and `axolotl backup list` shows the heights that they
+//! exclude.
 
 use axolotl_chain::ChainEndSummary;
 use axolotl_common::{Epoch, Height, membership::MAX_EPOCH_STEP, recovery::RESTART_EPOCH_STEP};
 
-/// What still works with a block from which the chain cannot restart.
+/// Advice on what the operator can still do with a block from which the chain cannot restart.
 pub(crate) const SUCCESSOR_ADVICE: &str = "To continue from such a block as a new chain, write it to files with `axolotl restore --unpack DIR`, and export its state (docs/export.md)";
 
 /// Why a chain cannot restart from a block.
@@ -40,7 +41,8 @@ impl RestartRefusal {
 
 /// Returns the epoch of a restart from `base`.
 ///
-/// `latest` is the best of all copies, and `highest` the highest epoch that any of them shows.
+/// `latest` describes the best of all copies of the chain, and `highest` is the highest epoch that
+/// any copy shows.
 pub(crate) fn restart_epoch(
     base: &ChainEndSummary,
     latest: &ChainEndSummary,
@@ -57,13 +59,14 @@ pub(crate) fn restart_epoch(
         return Err(RestartRefusal::NoEpoch(base.height, highest));
     }
 
-    // The gap covers epochs that the lost site reached after its last backup. Every number in it
-    // is also lost to later restarts from this block, so it never takes more than half of them.
+    // Skip some numbers, for the epochs that the lost site may have reached after its last backup.
+    // Later restarts from this block cannot use the skipped numbers either, so the gap takes at
+    // most half of the free numbers.
     let gap = RESTART_EPOCH_STEP.min(free_numbers.div_ceil(2));
     Ok(Epoch(highest.0 + gap))
 }
 
-/// Whether two positions have the same authority, owners, revocations and charter.
+/// Returns whether two positions have the same authority, owners, revocations and charter.
 fn has_same_governance(one: &ChainEndSummary, other: &ChainEndSummary) -> bool {
     let owners = |position: &ChainEndSummary| {
         let ownership = position.ownership.clone();

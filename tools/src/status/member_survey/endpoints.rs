@@ -26,10 +26,10 @@ use crate::{
 };
 
 const DEFAULT_HTTP_PORT: u16 = 8080;
-/// A longer answer is no node's status.
+/// The size limit of a response. A longer response cannot be a node's status.
 const MAX_STATUS_BYTES: usize = 4 << 20;
 
-/// The addresses at which a member asks.
+/// The URLs of a member's own nodes and gateway.
 #[derive(Debug)]
 pub(crate) struct OwnEndpoints {
     /// The URL of each node's `HTTP_PORT`.
@@ -38,8 +38,8 @@ pub(crate) struct OwnEndpoints {
 }
 
 impl OwnEndpoints {
-    /// Returns the endpoints if the settings name no registry, and can only be a follower's or those
-    /// of a member's site directory.
+    /// Returns the endpoints if the settings name no registry, and clearly belong to a follower or
+    /// to a member's site directory.
     pub(crate) fn in_settings(chain: &ChainArgs, sources: &Sources) -> Option<Self> {
         if names_chain(chain, sources) || setting(sources, Role::Client, "REGISTRY_URL").is_some() {
             return None;
@@ -52,7 +52,7 @@ impl OwnEndpoints {
             .lone_gateway(sources)
             .filter(|_| sources.config.is_some())?;
         Some(Self {
-            nodes: Vec::from_iter(is_on_own_machine(sources).then(|| local_node_url(sources))),
+            nodes: Vec::from_iter(is_on_member_machine(sources).then(|| local_node_url(sources))),
             gateway: Some(gateway),
         })
     }
@@ -80,7 +80,7 @@ impl OwnEndpoints {
         }
     }
 
-    /// Asks all endpoints at once. One that fails is part of the result.
+    /// Asks all endpoints concurrently. The failure of an endpoint is recorded in the survey.
     ///
     /// # Errors
     /// When a token file cannot be read, or a URL is invalid.
@@ -99,16 +99,17 @@ impl OwnEndpoints {
         let (mut nodes, of_gateway) =
             tokio::try_join!(self.ask_nodes(chain, sources, timeout), of_gateway)?;
 
-        // The node behind the gateway may have answered already. An unready gateway has a condition
-        // of its own, which its failure to reach a node would only repeat.
-        let (gateway, behind) = of_gateway.unzip();
-        let key = |node: &NodeAnswer| node.status.as_ref().map(|status| status.public_key);
-        let is_news = |behind: &NodeAnswer| match key(behind) {
-            Some(behind) => nodes.iter().all(|node| key(node) != Some(behind)),
+        // Add the answer of the node behind the gateway, unless that node has also answered
+        // directly. Add a failure to reach the node only if the gateway is ready: an unready
+        // gateway has a condition of its own, which the failure would only repeat.
+        let (gateway, proxied_answer) = of_gateway.unzip();
+        let key_of = |node: &NodeAnswer| node.status.as_ref().map(|status| status.public_key);
+        let adds_information = |proxied: &NodeAnswer| match key_of(proxied) {
+            Some(key) => nodes.iter().all(|node| key_of(node) != Some(key)),
             None => gateway.as_ref().is_some_and(GatewayStatus::is_ready),
         };
-        let behind = behind.filter(is_news);
-        nodes.extend(behind);
+        let proxied_answer = proxied_answer.filter(adds_information);
+        nodes.extend(proxied_answer);
 
         Ok(MemberSurvey { nodes, gateway })
     }
@@ -123,10 +124,11 @@ impl OwnEndpoints {
             return Ok(Vec::new());
         };
 
-        // The settings on a member's machine do not name the token beside them.
+        // On a member's machine, default to the read token in the site directory, which the
+        // settings there do not name.
         let site_token = Path::new(PLAYBOOK_SITE).join("read_token");
         let token_file = chain.registry.read_token_file.clone();
-        let token_file = token_file.or(is_on_own_machine(sources).then_some(site_token));
+        let token_file = token_file.or(is_on_member_machine(sources).then_some(site_token));
         let token = token_file.map(|file| {
             read_plain_token(&file).with_context(|| format!("--read-token-file {}", file.display()))
         });
@@ -141,18 +143,22 @@ impl OwnEndpoints {
     }
 }
 
+/// Returns the value of a setting, or `None` if it is unset or empty.
 fn setting(sources: &Sources, role: Role, name: &str) -> Option<String> {
     let text = sources.get(role, name)?.text;
     (!text.is_empty()).then_some(text)
 }
 
 /// Returns whether the settings are those that the playbooks put on a member's machine.
-fn is_on_own_machine(sources: &Sources) -> bool {
-    let file = sources.config.as_ref();
-    file.is_some_and(|file| file.path.starts_with(PLAYBOOK_SITE))
+fn is_on_member_machine(sources: &Sources) -> bool {
+    sources
+        .config
+        .as_ref()
+        .is_some_and(|file| file.path.starts_with(PLAYBOOK_SITE))
 }
 
-/// Returns whether the user has named a registry or a local chain. A node's `REGISTRY_URL` does not.
+/// Returns whether the user has named a registry or a local chain. A node's `REGISTRY_URL`
+/// setting does not count.
 fn names_chain(chain: &ChainArgs, sources: &Sources) -> bool {
     chain.registry.local.docker
         || chain.data_dir.is_some()

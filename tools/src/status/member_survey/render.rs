@@ -13,10 +13,14 @@ use axolotl_common::registry_api::{
 use super::MemberSurvey;
 use crate::status;
 
-/// Returns the survey as text at time `now`, with whatever is wrong first.
+/// Returns the survey as text at time `now`, starting with the faults and warnings.
 pub(crate) fn render(survey: &MemberSurvey, now: SystemTime, colours: bool) -> String {
     let conditions = survey.conditions();
-    let mut lines = Vec::from_iter(conditions.iter().map(|one| describe(one, colours)));
+    let mut lines = Vec::from_iter(
+        conditions
+            .iter()
+            .map(|condition| describe(condition, colours)),
+    );
 
     let newest = survey.newest();
     let view = newest.and_then(|status| status.view.as_deref());
@@ -39,15 +43,20 @@ pub(crate) fn render(survey: &MemberSurvey, now: SystemTime, colours: bool) -> S
 }
 
 fn describe(condition: &HealthCondition, colours: bool) -> String {
-    let (word, colour) = if condition.fails(StatusCheckStrictness::Check) {
+    let (severity, colour) = if condition.fails(StatusCheckStrictness::Check) {
         ("Fault", Colour::Red)
     } else {
         ("Warning", Colour::Yellow)
     };
-    let reporter = condition.node.as_ref();
-    let reporter = reporter.map_or(String::new(), |node| format!(", as {node} reports"));
+    let reporter = condition
+        .node
+        .as_ref()
+        .map_or(String::new(), |node| format!(", as {node} reports"));
 
-    colour.paint(&format!("{word}{reporter}: {}", condition.message), colours)
+    colour.paint(
+        &format!("{severity}{reporter}: {}", condition.message),
+        colours,
+    )
 }
 
 fn headline(status: &NodeSelfStatus, now: SystemTime) -> String {
@@ -69,7 +78,7 @@ fn headline(status: &NodeSelfStatus, now: SystemTime) -> String {
     )
 }
 
-/// Returns what a node is, and how far it has got.
+/// Describes a node's label, role, owner and height.
 fn summary(status: &NodeSelfStatus) -> String {
     let view = status.view.as_deref();
     let kind = match view {
@@ -77,10 +86,13 @@ fn summary(status: &NodeSelfStatus) -> String {
         _ if status.is_validator => "a validator",
         _ => "a non-validator",
     };
-    let label = status.node_id.as_ref();
-    let label = label.map_or(String::new(), |label| format!("{label}, "));
-    let owner = view.and_then(|view| view.owner.as_ref());
-    let owner = owner.map_or(String::new(), |owner| format!(" of {owner}"));
+    let label = status
+        .node_id
+        .as_ref()
+        .map_or(String::new(), |label| format!("{label}, "));
+    let owner = view
+        .and_then(|view| view.owner.as_ref())
+        .map_or(String::new(), |owner| format!(" of {owner}"));
 
     let summary = format!("{label}{kind}{owner}, at block {}", status.height);
     if view.is_some() {
@@ -93,8 +105,11 @@ fn summary(status: &NodeSelfStatus) -> String {
 }
 
 fn proposal_lines(view: &ChainView) -> Vec<String> {
-    let proposal = view.proposal.iter();
-    let mut lines = Vec::from_iter(proposal.map(|proposal| format!("Proposal {proposal}")));
+    let mut lines = Vec::from_iter(
+        view.proposal
+            .iter()
+            .map(|proposal| format!("Proposal {proposal}")),
+    );
 
     if !view.awaited_owners.is_empty() {
         let owners = Vec::from_iter(view.awaited_owners.iter().map(ToString::to_string));
@@ -103,7 +118,7 @@ fn proposal_lines(view: &ChainView) -> Vec<String> {
     lines
 }
 
-/// Returns the registry's view, marked as such.
+/// Returns the lines that show the registry's view, under a heading that names their source.
 fn registry_lines(registry: &RegistryView) -> Vec<String> {
     let mut lines = vec![format!(
         "The registry says: spares ready: {}",
@@ -111,14 +126,21 @@ fn registry_lines(registry: &RegistryView) -> Vec<String> {
     )];
 
     for node in &registry.nodes {
-        let detail = node.state_explanation.as_ref();
-        let detail = detail.map_or(String::new(), |detail| format!(" ({detail})"));
+        let detail = node
+            .state_explanation
+            .as_ref()
+            .map_or(String::new(), |detail| format!(" ({detail})"));
         let role = status::role(node.role);
-        let state = status::state(node.state);
+        let state = status::state_name(node.state);
         lines.push(format!("  {}: {role}, {state}{detail}", node.node_id));
     }
-    let warnings = registry.warnings.iter();
-    lines.extend(warnings.map(|warning| format!("  {warning}")));
+
+    lines.extend(
+        registry
+            .warnings
+            .iter()
+            .map(|warning| format!("  {warning}")),
+    );
     lines
 }
 

@@ -1,4 +1,5 @@
-//! `axolotl build-images`: the images of a node, the registry and a whole chain, made of this program.
+//! `axolotl build-images`: packs this program into the images of a node, the registry and a whole
+//! chain.
 
 use std::{
     fs::{self, File},
@@ -16,10 +17,11 @@ use sha2::{Digest, Sha256};
 
 use crate::local::docker::client;
 
-const RECIPE: &str = include_str!("../../../../docker/Dockerfile.prebuilt");
-/// Label with the digest of program and recipe. Docker's own cache would first upload the whole program.
-const INPUTS: &str = "org.axolotl.inputs";
-/// This program, even if its file was replaced.
+const DOCKERFILE: &str = include_str!("../../../../docker/Dockerfile.prebuilt");
+/// The image label that holds the digest of the program and the Dockerfile. It shows whether an
+/// image is current; Docker's own cache would first upload the whole program.
+const INPUTS_LABEL: &str = "org.axolotl.inputs";
+/// The path of the running program, valid even if its file was replaced.
 const PROGRAM: &str = "/proc/self/exe";
 
 /// Arguments of `axolotl build-images`.
@@ -37,30 +39,36 @@ pub struct BuildImagesArgs {
 pub fn run(args: &BuildImagesArgs) -> anyhow::Result<ExitCode> {
     client::check_engine()?;
     for (image, is_new) in build_targets(&args.tag, &["node", "registry", "chain"])? {
-        output::print(&match is_new {
-            true => format!("built {image}\n"),
-            false => format!("{image} is up to date\n"),
+        output::print(&if is_new {
+            format!("built {image}\n")
+        } else {
+            format!("{image} is up to date\n")
         })?;
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// Returns each image, and whether it had to be built.
+/// Builds the node and registry images unless they are current. Returns each image's name, and
+/// whether it had to be built.
 pub(super) fn build(tag: &str) -> anyhow::Result<Vec<(String, bool)>> {
     build_targets(tag, &["node", "registry"])
 }
 
-/// As [`build`], for these stages of the recipe.
+/// Does what [`build`] does, for the given stages of the Dockerfile.
 pub(super) fn build_targets(tag: &str, targets: &[&str]) -> anyhow::Result<Vec<(String, bool)>> {
-    let mut hasher = Sha256::new_with_prefix(RECIPE);
+    let mut hasher = Sha256::new_with_prefix(DOCKERFILE);
     io::copy(&mut File::open(PROGRAM)?, &mut hasher)?;
     let inputs = hex::encode(hasher.finalize());
-    let (mut context, mut images) = (None, Vec::new());
+
+    // The build context is a copy of the program, so create it only when an image needs it.
+    let mut context = None;
+    let mut images = Vec::new();
     for &target in targets {
         let image = format!("axolotl-{target}:{tag}");
-        let label = format!("{{{{index .Config.Labels \"{INPUTS}\"}}}}");
+        let label = format!("{{{{index .Config.Labels \"{INPUTS_LABEL}\"}}}}");
         let is_current = client::docker(&["image", "inspect", "--format", &label, &image])
             .is_ok_and(|found| found == inputs);
+
         if !is_current {
             let context = match &context {
                 Some(context) => context,
@@ -70,7 +78,7 @@ pub(super) fn build_targets(tag: &str, targets: &[&str]) -> anyhow::Result<Vec<(
             command.args(["build", "--quiet", "--target", target, "--tag", &image]);
             client::output(
                 command
-                    .arg(format!("--label={INPUTS}={inputs}"))
+                    .arg(format!("--label={INPUTS_LABEL}={inputs}"))
                     .arg(&context.0),
             )?;
         }
@@ -79,7 +87,7 @@ pub(super) fn build_targets(tag: &str, targets: &[&str]) -> anyhow::Result<Vec<(
     Ok(images)
 }
 
-/// A temporary directory with the recipe and the image's files.
+/// A temporary directory with the Dockerfile and the image's files.
 struct BuildContext(PathBuf);
 
 impl BuildContext {
@@ -88,7 +96,8 @@ impl BuildContext {
         let path = std::env::temp_dir().join(name);
         fs::DirBuilder::new().mode(0o700).create(&path)?;
         let context = Self(path);
-        fs::write(context.0.join("Dockerfile"), RECIPE)?;
+
+        fs::write(context.0.join("Dockerfile"), DOCKERFILE)?;
         fs::create_dir(context.0.join("empty"))?;
         context.add(Path::new(PROGRAM), Path::new("bin/axolotl"))?;
         symlink("axolotl", context.0.join("files/bin/axolotl-registry"))?;
@@ -99,13 +108,15 @@ impl BuildContext {
     }
 
     /// Copies a file into the image, readable by the image's user whatever the umask is.
-    fn add(&self, file: &Path, place: &Path) -> io::Result<()> {
+    fn add(&self, file: &Path, path_in_image: &Path) -> io::Result<()> {
         let root = self.0.join("files");
-        let copy = root.join(place);
+        let copy = root.join(path_in_image);
         fs::create_dir_all(copy.parent().unwrap_or(&root))?;
         fs::copy(file, &copy)?;
-        let mut made = copy.ancestors().take_while(|path| path.starts_with(&root));
-        made.try_for_each(|path| fs::set_permissions(path, fs::Permissions::from_mode(0o755)))
+
+        copy.ancestors()
+            .take_while(|path| path.starts_with(&root))
+            .try_for_each(|path| fs::set_permissions(path, fs::Permissions::from_mode(0o755)))
     }
 }
 
@@ -115,7 +126,8 @@ impl Drop for BuildContext {
     }
 }
 
-/// Returns the shared libraries of this program and their loader. `cargo install` links dynamically.
+/// Returns the shared libraries of this program and their loader. The image needs them if the
+/// program is linked dynamically, as it is by `cargo install`.
 fn libraries() -> anyhow::Result<Vec<PathBuf>> {
     if cfg!(target_feature = "crt-static") {
         return Ok(Vec::new());

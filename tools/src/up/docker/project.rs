@@ -28,10 +28,11 @@ use crate::{
 };
 
 const COMPOSE_FILE: &str = include_str!("../../../../docker-compose.registry.yml");
-/// Nodes that the Compose file has.
-pub(super) const SERVICES: usize = 4;
+/// The number of node services in the Compose file.
+pub(super) const NODE_SERVICES: usize = 4;
 
-/// The names of a chain in the engine. Starts and stops of it follow each other while this lives.
+/// The names of a chain's network, containers and volumes in Docker. Holds a lock that makes other
+/// starts and stops of the chain wait.
 pub(super) struct Project {
     pub(super) network: String,
     prefix: String,
@@ -39,7 +40,7 @@ pub(super) struct Project {
 }
 
 impl Project {
-    /// Waits for other starts and stops of the chain.
+    /// Takes the chain's lock, waiting for any other start or stop to finish.
     pub(super) fn lock(sources: &Sources) -> anyhow::Result<Self> {
         client::check_engine()?;
         let given = |role, name| sources.get(role, name).map(|value| value.text);
@@ -48,8 +49,10 @@ impl Project {
             !network.contains('/'),
             Usage(format!("DOCKER_NETWORK={network}: expected a name"))
         );
+
         let path = std::env::temp_dir().join(format!("axolotl-{network}.lock"));
-        // Another user's file can be locked, but not written.
+        // Open the file read-only: another user's file can be locked, but not written. The last
+        // attempt covers another process that creates the file at the same time.
         let lock = File::open(&path)
             .or_else(|_| File::create_new(&path))
             .or_else(|_| File::open(&path));
@@ -60,6 +63,7 @@ impl Project {
             ));
             flock(&lock, FlockOperation::LockExclusive)?;
         }
+
         Ok(Self {
             network,
             prefix: given(Role::Launcher, "AXOLOTL_PREFIX").unwrap_or_default(),
@@ -72,7 +76,7 @@ impl Project {
         format!("{}{service}", self.prefix)
     }
 
-    /// Returns the names of the chain's containers that pass these further filters.
+    /// Returns the names of the chain's containers that match the `docker ps` filters.
     pub(super) fn containers(&self, filters: &[&str]) -> anyhow::Result<Vec<String>> {
         let network = format!("label={NETWORK}={}", self.network);
         let mut arguments = vec![
@@ -87,14 +91,16 @@ impl Project {
         list(&arguments)
     }
 
-    /// Whether a service of this chain runs; another container may have its name.
+    /// Returns whether a service of this chain runs. A container of the same name that belongs to
+    /// something else does not count.
     pub(super) fn runs(&self, service: &str) -> anyhow::Result<bool> {
         Ok(self
             .containers(&["status=running"])?
             .contains(&self.container(service)))
     }
 
-    /// Returns the chain's volumes: the registry's labelled ones, and the Compose file's.
+    /// Returns the chain's volumes: those that the registry created and labelled, and those of the
+    /// Compose file.
     pub(super) fn volumes(&self) -> anyhow::Result<Vec<String>> {
         let mut volumes = list(&[
             "volume",
@@ -103,10 +109,11 @@ impl Project {
             "--filter",
             &format!("label={NETWORK}={}", self.network),
         ])?;
-        let nodes = (1..=SERVICES).map(|number| format!("node{number}_data"));
+
+        let nodes = (1..=NODE_SERVICES).map(|number| format!("node{number}_data"));
         let settings = Role::SERVICES.map(|role| format!("{role}_settings"));
         let others = ["join", "registry_data", "gateway_data"].map(str::to_owned);
-        let own: Vec<String> = nodes
+        let compose_volumes: Vec<String> = nodes
             .chain(settings)
             .chain(others)
             .map(|name| self.volume(&name))
@@ -114,8 +121,9 @@ impl Project {
         volumes.extend(
             list(&["volume", "ls", "--quiet"])?
                 .into_iter()
-                .filter(|name| own.contains(name)),
+                .filter(|name| compose_volumes.contains(name)),
         );
+
         volumes.sort();
         volumes.dedup();
         Ok(volumes)
@@ -136,7 +144,8 @@ impl Project {
     /// Returns the volumes of all nodes.
     pub(super) fn node_volumes(&self) -> anyhow::Result<Vec<String>> {
         let mut of_nodes = self.labelled_node_volumes()?;
-        of_nodes.extend((1..=SERVICES).map(|number| self.volume(&format!("node{number}_data"))));
+        of_nodes
+            .extend((1..=NODE_SERVICES).map(|number| self.volume(&format!("node{number}_data"))));
         let mut volumes = self.volumes()?;
         volumes.retain(|volume| of_nodes.contains(volume));
         Ok(volumes)
@@ -147,12 +156,13 @@ impl Project {
         format!("axolotl_{}{name}", self.prefix)
     }
 
-    /// Whether the registry's volume exists.
-    pub(super) fn is_kept(&self) -> bool {
+    /// Returns whether the chain exists, which is the case if the registry's volume does.
+    pub(super) fn chain_exists(&self) -> bool {
         docker(&["volume", "inspect", &self.volume("registry_data")]).is_ok()
     }
 
-    /// Returns where a service's port is published, whatever the settings say now.
+    /// Returns the address at which a service's port is published, which may differ from the
+    /// current settings.
     pub(super) fn published(&self, service: &str, port: u16) -> anyhow::Result<SocketAddr> {
         let addresses = list(&["port", &self.container(service), &format!("{port}/tcp")])?;
         let address: SocketAddr = addresses
@@ -167,9 +177,10 @@ impl Project {
     }
 }
 
-/// Compose, for the file of a chain.
+/// Runs Compose on a chain's Compose file.
 pub(super) struct Compose {
-    words: Vec<String>,
+    /// The program, and the arguments that select the project and the file.
+    base_command: Vec<String>,
     env_file: PathBuf,
 }
 
@@ -181,7 +192,8 @@ impl Compose {
         sources: &Sources,
     ) -> anyhow::Result<Self> {
         let program = installation::compose()?;
-        let mut words: Vec<String> = program.split(' ').map(str::to_owned).collect();
+        let mut base_command: Vec<String> = program.split(' ').map(str::to_owned).collect();
+
         let directory = site.directory()?;
         fs::create_dir_all(&directory).with_context(|| directory.display().to_string())?;
         let file = match &site.compose_file {
@@ -194,32 +206,39 @@ impl Compose {
                     || project.network.to_lowercase().replace('.', "-"),
                     |name| name.text,
                 );
-                words.extend(["-p".to_owned(), name]);
+                base_command.extend(["-p".to_owned(), name]);
                 file
             }
         };
-        words.extend(["-f".to_owned(), file.display().to_string()]);
+        base_command.extend(["-f".to_owned(), file.display().to_string()]);
+
         let env_file = site.env_file()?;
-        Ok(Self { words, env_file })
+        Ok(Self {
+            base_command,
+            env_file,
+        })
     }
 
     /// Returns the command as a user would type it.
-    pub(super) fn line(&self) -> String {
-        let words = self
-            .words
+    pub(super) fn command_line(&self) -> String {
+        self.base_command
             .iter()
-            .map(|word| crate::local::home::quoted(word));
-        words.collect::<Vec<_>>().join(" ")
+            .map(|argument| crate::local::home::quoted(argument))
+            .collect::<Vec<_>>()
+            .join(" ")
     }
 
-    /// Starts services with exactly these settings. Options may precede their names.
+    /// Starts services with exactly the settings in `variables`. In `services`, options of
+    /// `compose up` may precede the names.
     pub(super) fn up(
         &self,
         settings: &Settings,
         variables: &BTreeMap<String, String>,
         services: &[String],
     ) -> anyhow::Result<()> {
-        let mut command = Command::new(&self.words[0]);
+        let mut command = Command::new(&self.base_command[0]);
+
+        // Remove inherited settings, so that only `variables` reach the Compose file.
         let names = Role::SERVICES
             .into_iter()
             .flat_map(|role| settings.sources.catalogue.of(role));
@@ -227,34 +246,39 @@ impl Compose {
             command.env_remove(name);
         }
         command.env_remove("AXOLOTL_CONFIG").envs(variables);
+
         client::output(
             command
-                .args(&self.words[1..])
+                .args(&self.base_command[1..])
                 .args(["up", "--detach", "--no-build"])
                 .args(services),
         )
         .map(drop)
     }
 
-    /// Sets a variable in `.env`, so that Compose by itself starts the same chain. Other lines stay.
-    pub(super) fn keep(&self, name: &str, value: &str) -> anyhow::Result<()> {
+    /// Sets a variable in `.env`, so that running Compose directly starts the same chain. Keeps the
+    /// file's other lines.
+    pub(super) fn save_variable(&self, name: &str, value: &str) -> anyhow::Result<()> {
         let context = || self.env_file.display().to_string();
-        let old = match self.env_file.exists() {
-            true => user_file::read(&self.env_file).with_context(context)?,
-            false => String::new(),
+        let old = if self.env_file.exists() {
+            user_file::read(&self.env_file).with_context(context)?
+        } else {
+            String::new()
         };
-        let start = format!("{name}=");
-        let others = old
+
+        let prefix = format!("{name}=");
+        let other_lines = old
             .lines()
-            .filter(|line| !line.trim_start_matches("export ").starts_with(&start));
-        let new: String = others
+            .filter(|line| !line.trim_start_matches("export ").starts_with(&prefix));
+        let new: String = other_lines
             .flat_map(|line| [line, "\n"])
-            .chain([&*start, value, "\n"])
+            .chain([&*prefix, value, "\n"])
             .collect();
-        if !old
+
+        let is_already_set = old
             .lines()
-            .any(|line| line.strip_prefix(&start) == Some(value))
-        {
+            .any(|line| line.strip_prefix(&prefix) == Some(value));
+        if !is_already_set {
             fs::write(&self.env_file, new).with_context(context)?;
         }
         Ok(())

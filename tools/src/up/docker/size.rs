@@ -1,4 +1,5 @@
-//! The number of validators of a restored chain. `GENESIS_NODES` in `.env` says which services of the Compose file it has.
+//! The number of validators of a restored chain. `GENESIS_NODES` in `.env` says how many of the
+//! Compose file's node services the chain uses.
 
 use anyhow::Context;
 use axolotl_chain::HeldBlocks;
@@ -7,42 +8,46 @@ use axolotl_registry::store::{self, Store};
 use axolotl_registry_core::stored::{StoreContents, StoreWrite, StoredValidatorTarget};
 use axolotl_settings::{Role, SettingsFile, Sources};
 
-use super::project::{Compose, SERVICES};
+use super::project::{Compose, NODE_SERVICES};
 use crate::{
     local::SiteArgs,
     snapshot::restart::read_chain,
     up::{Startup, keys::node_password, staging::Staging},
 };
 
-const SETTING: &str = "GENESIS_NODES";
+const GENESIS_NODES: &str = "GENESIS_NODES";
 
-/// Records the services of a staged chain, and the size that it grows back to. It can be repeated.
+/// Records how many node services a staged chain uses, and how many validators the registry is to
+/// grow it back to. Safe to repeat.
 pub(super) fn record(staging: &Staging, args: &Startup, compose: &Compose) -> anyhow::Result<()> {
     let is_given = |name: &str| args.plan.text(Role::Registry, name).is_some();
-    if is_given(SETTING) && !staging.record().exists() {
+    if is_given(GENESIS_NODES) && !staging.record().exists() {
         return Ok(());
     }
+
     let mut store = Store::open(&store::directory(&staging.registry()))?;
     let stored = store.load()?;
-    let nodes = first_validators(&stored)?.min(SERVICES);
-    if nodes != SERVICES || is_given(SETTING) {
-        compose.keep(SETTING, &nodes.to_string())?;
+    let nodes = initial_validator_count(&stored)?.min(NODE_SERVICES);
+    if nodes != NODE_SERVICES || is_given(GENESIS_NODES) {
+        compose.save_variable(GENESIS_NODES, &nodes.to_string())?;
     }
     if nodes == 1 {
-        compose.keep("MIN_NODES", "1")?;
+        compose.save_variable("MIN_NODES", "1")?;
     }
+
+    // The lost chain may have had more validators than the Compose file has node services.
     let has_target =
         args.nodes.is_some() || stored.validator_target.is_some() || is_given("TARGET_NODES");
-    let first = staging.node(&NodeId::numbered(1));
-    if nodes == SERVICES && !has_target && first.exists() {
-        // No block has the restart's record yet, so these are the lost validators.
-        let holdings = HeldBlocks::of(&read_chain(&first, &node_password(args))?)?;
+    let first_node_dir = staging.node(&NodeId::numbered(1));
+    if nodes == NODE_SERVICES && !has_target && first_node_dir.exists() {
+        // No block carries the restart's record yet, so the chain still ends with the validators
+        // that were lost.
+        let holdings = HeldBlocks::of(&read_chain(&first_node_dir, &node_password(args))?)?;
         let target = holdings.chain_end.validators.len();
         if target > nodes {
-            let setting = StoredValidatorTarget::NEXT_SETTING;
             store.write(&StoreWrite::ValidatorTarget(StoredValidatorTarget {
                 requested_validators: target,
-                configured_validators_at_request: setting,
+                configured_validators_at_request: StoredValidatorTarget::NEXT_SETTING,
             }))?;
         }
     }
@@ -50,9 +55,12 @@ pub(super) fn record(staging: &Staging, args: &Startup, compose: &Compose) -> an
 }
 
 /// Returns the number of validators at the latest restart, or else in the genesis.
-fn first_validators(stored: &StoreContents) -> anyhow::Result<usize> {
-    let mut records = stored.epoch_records.values().map(|signed| &signed.record);
-    let restart = records.rfind(|record| record.kind == RecordKind::Restart);
+fn initial_validator_count(stored: &StoreContents) -> anyhow::Result<usize> {
+    let restart = stored
+        .epoch_records
+        .values()
+        .map(|signed| &signed.record)
+        .rfind(|record| record.kind == RecordKind::Restart);
     let genesis = stored
         .genesis
         .as_ref()
@@ -63,18 +71,22 @@ fn first_validators(stored: &StoreContents) -> anyhow::Result<usize> {
         .len())
 }
 
-/// Adds what [`record`] wrote to sources that were read before.
+/// Adds the settings that [`record`] wrote to `sources`, which were read before it ran.
 pub(super) fn recall(site: &SiteArgs, sources: &mut Sources) -> anyhow::Result<()> {
     let file = site.env_file()?;
     if !file.exists() {
         return Ok(());
     }
-    let mut entries = SettingsFile::read(&file)?.entries.into_iter();
-    if let Some(entry) = entries.rfind(|entry| entry.name == SETTING && !entry.value.is_empty()) {
+
+    let last_entry = SettingsFile::read(&file)?
+        .entries
+        .into_iter()
+        .rfind(|entry| entry.name == GENESIS_NODES && !entry.value.is_empty());
+    if let Some(entry) = last_entry {
         if entry.value == "1" {
             sources.set("MIN_NODES", "1".to_owned());
         }
-        sources.set(SETTING, entry.value);
+        sources.set(GENESIS_NODES, entry.value);
     }
     Ok(())
 }

@@ -22,7 +22,7 @@ use tokio::time::sleep;
 
 use super::{
     images, installation,
-    project::{Compose, Project, SERVICES},
+    project::{Compose, NODE_SERVICES, Project},
     size, survivors,
 };
 use crate::{
@@ -44,21 +44,22 @@ use crate::{
 };
 
 /// Interval at which a starting chain is checked. Each check runs Docker's client.
-const POLL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Timeout of one request.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Whether Docker holds the data of this chain.
+/// Returns whether Docker holds the data of this chain.
 pub(in crate::up) fn has_chain(sources: &axolotl_settings::Sources) -> anyhow::Result<bool> {
-    Ok(Project::lock(sources)?.is_kept())
+    Ok(Project::lock(sources)?.chain_exists())
 }
 
 /// Starts the chain unless it runs, and prints how to reach it.
 pub(in crate::up) async fn run(args: &Startup, settings: &Settings) -> anyhow::Result<()> {
-    let started = Instant::now();
-    let mut plan = match args.is_restore() {
-        true => restored_plan(args, settings.clone())?,
-        false => args.plan.clone(),
+    let started_at = Instant::now();
+    let mut plan = if args.is_restore() {
+        restored_plan(args, settings.clone())?
+    } else {
+        args.plan.clone()
     };
     let catalogue = &settings.sources.catalogue;
     let mut variables = plan.flatten();
@@ -69,31 +70,37 @@ pub(in crate::up) async fn run(args: &Startup, settings: &Settings) -> anyhow::R
 
     let project = Project::lock(&settings.sources)?;
     let compose = Compose::new(&args.site, &project, &settings.sources)?;
-    let is_news = !(project.runs("registry")? && project.runs("gateway")?);
-    let is_kept = project.is_kept();
-    Staging::of(&args.site)?.check_absent(is_kept)?;
+    let is_running = project.runs("registry")? && project.runs("gateway")?;
+    let chain_exists = project.chain_exists();
+    Staging::of(&args.site)?.check_absent(chain_exists)?;
+
     match args.template() {
-        Some(file) if is_kept => drop(read_template(file)?),
+        // Only parse the template. It is compared below, once the registry serves the genesis.
+        Some(file) if chain_exists => drop(read_template(file)?),
         file => template::check(args, file, None)?,
     }
     if let Some(spares) = args.spares {
-        compose.keep("SPARE_NODES", &spares.to_string())?;
+        compose.save_variable("SPARE_NODES", &spares.to_string())?;
     }
-    if is_news {
+
+    if !is_running {
         args.site.remember(&settings.sources)?;
         args.site.track_protection(&plan)?;
         args.site
             .remember_ports(&project.network, args.port, args.registry_port)?;
-        let services = prepare(args, &project, &compose, is_kept, &mut variables)?;
+
+        let services = prepare(args, &project, &compose, chain_exists, &mut variables)?;
         args.note(&format!(
             "Starting a registry, a gateway and {} nodes …",
             services.len() - 2
         ));
-        let up = compose.up(settings, &variables, &services);
-        up.map_err(|error| {
-            anyhow::anyhow!("{error}\n{}", log_tail(&project.container("settings")))
-        })?;
+        compose
+            .up(settings, &variables, &services)
+            .map_err(|error| {
+                anyhow::anyhow!("{error}\n{}", log_tail(&project.container("settings")))
+            })?;
     } else {
+        // Report the settings that the running containers do not have.
         let running = client::variables(&project.container("settings"))
             .or_else(|_| client::variables(&project.container("registry")))?;
         let mut unapplied = Vec::new();
@@ -107,11 +114,12 @@ pub(in crate::up) async fn run(args: &Startup, settings: &Settings) -> anyhow::R
     }
 
     let registry = await_registry(&project, args.timeout).await?;
-    if args.is_restore() && !is_news {
+    if args.is_restore() && is_running {
         survivors::start(&project, &compose, &registry, settings, variables).await?;
     }
-    let (status, gateway) = wait(args, &project, &registry).await?;
-    if is_kept {
+    let (status, gateway) = await_ready(args, &project, &registry).await?;
+
+    if chain_exists {
         let genesis = match registry.fetch("/genesis/summary").await {
             Ok(summary) => summary,
             Err(_) => registry.fetch("/genesis").await?,
@@ -122,7 +130,9 @@ pub(in crate::up) async fn run(args: &Startup, settings: &Settings) -> anyhow::R
             read_served(&genesis.body).ok().as_ref(),
         )?;
     }
+
     for warning in status.warnings.iter().chain(&gateway.warnings) {
+        // Nodes with stale settings are an error if a security setting may be among them.
         let is_unprotected = warning.code == "stale_settings"
             && plan
                 .of(Role::Node)
@@ -135,12 +145,13 @@ pub(in crate::up) async fn run(args: &Startup, settings: &Settings) -> anyhow::R
         );
         output::note(&format!("warning: {}", warning.message));
     }
+
     let chain = Chain {
-        url: gateway.url,
+        gateway_url: gateway.url,
         registry_url: registry.urls().reveal(),
         status,
-        is_news,
-        took: started.elapsed(),
+        has_started_anything: !is_running,
+        startup_time: started_at.elapsed(),
     };
     await_archiver(&registry, &chain.status).await;
     chain.print(
@@ -150,7 +161,8 @@ pub(in crate::up) async fn run(args: &Startup, settings: &Settings) -> anyhow::R
             project.network
         ),
     )?;
-    let line = compose.line();
+
+    let line = compose.command_line();
     args.note(&format!(
         "\nSee it heal:\n  {line} logs -f registry\n  {line} stop node2\n  axolotl scale 5\n\n\
          Stop it with `axolotl down --docker`, or in a checkout with ./scripts/stop-auto-scaling.sh"
@@ -158,10 +170,12 @@ pub(in crate::up) async fn run(args: &Startup, settings: &Settings) -> anyhow::R
     Ok(())
 }
 
-/// Distributes the settings of a chain that a restore has just put in place.
+/// Returns the settings of each role for a chain that a restore has just put in place.
 fn restored_plan(args: &Startup, mut settings: Settings) -> anyhow::Result<Plan> {
     size::recall(&args.site, &mut settings.sources)?;
-    // Compose cannot mount a template that was lost with the site, and the chain no longer needs it.
+
+    // Compose cannot mount a template that was lost with the site, and an existing chain does not
+    // need its template.
     let template = args.plan.text(Role::Registry, check::TEMPLATE);
     if template.is_some_and(|file| !Path::new(file).exists()) {
         settings.sources.set(check::TEMPLATE, String::new());
@@ -193,8 +207,8 @@ fn mount_history(variables: &mut BTreeMap<String, String>) {
     variables.insert("AXOLOTL_HISTORY_DIR".to_owned(), directory);
 }
 
-/// Returns the value that a role of the running chain has, if it is the planned one. `wanted` and `running` are variables of the
-/// Compose file.
+/// Returns the planned value of a role's setting if the running chain has that value too. `wanted`
+/// and `running` are the Compose file's variables, as planned and as the containers have them.
 fn running_value(
     plan: &Plan,
     wanted: &BTreeMap<String, String>,
@@ -208,34 +222,39 @@ fn running_value(
         _ if wanted.get(name) == Some(&value.text) => name,
         _ => "NODE_ENV",
     };
-    // The genesis is compared by its content, and what runs keeps its port.
+
+    // The genesis is compared by its content instead, and a running gateway keeps its port.
     let is_exempt = ["GENESIS_TEMPLATE_FILE", "GATEWAY_PORT"].contains(&name);
     (is_exempt || wanted.get(variable) == running.get(variable)).then(|| value.text.clone())
 }
 
-/// Gets ports, socket and images ready; returns the services to start.
+/// Checks the ports, completes `variables`, and provides the images. Returns the services to start.
 fn prepare(
     args: &Startup,
     project: &Project,
     compose: &Compose,
-    is_kept: bool,
+    chain_exists: bool,
     variables: &mut BTreeMap<String, String>,
 ) -> anyhow::Result<Vec<String>> {
-    let given = variables
+    let configured_nodes = variables
         .get("GENESIS_NODES")
         .and_then(|text| text.parse().ok());
-    let asked = args.nodes.map(usize::from);
-    let nodes = asked.filter(|_| !is_kept).or(given).unwrap_or(SERVICES);
+    let requested_nodes = args.nodes.map(usize::from);
+    let nodes = requested_nodes
+        .filter(|_| !chain_exists)
+        .or(configured_nodes)
+        .unwrap_or(NODE_SERVICES);
     ensure!(
-        asked.is_none_or(|asked| asked == nodes),
+        requested_nodes.is_none_or(|requested| requested == nodes),
         "the existing chain was created with {nodes} validators. Omit --nodes, or delete it: axolotl down --docker --wipe"
     );
     ensure!(
-        nodes <= SERVICES,
+        nodes <= NODE_SERVICES,
         Usage(format!(
-            "--docker starts at most {SERVICES} validators; then run `axolotl scale {nodes}`"
+            "--docker starts at most {NODE_SERVICES} validators; then run `axolotl scale {nodes}`"
         ))
     );
+
     for (service, port, setting) in [
         ("registry", args.registry_port, "REGISTRY_PORT"),
         ("gateway", args.port, "GATEWAY_PORT"),
@@ -245,14 +264,16 @@ fn prepare(
             "port {port} is in use, perhaps by a chain of processes (`axolotl down`); stop that, or set {setting}"
         );
     }
-    if nodes != SERVICES || given.is_some() {
-        compose.keep("GENESIS_NODES", &nodes.to_string())?;
+
+    if nodes != NODE_SERVICES || configured_nodes.is_some() {
+        compose.save_variable("GENESIS_NODES", &nodes.to_string())?;
         variables.insert("GENESIS_NODES".to_owned(), nodes.to_string());
     }
     if nodes == 1 {
-        compose.keep("MIN_NODES", "1")?;
+        compose.save_variable("MIN_NODES", "1")?;
         variables.insert("MIN_NODES".to_owned(), "1".to_owned());
     }
+
     let host = args.environment.get(std::ffi::OsStr::new("DOCKER_HOST"));
     let socket = installation::socket(
         variables.remove("DOCKER_SOCKET"),
@@ -261,17 +282,18 @@ fn prepare(
     variables.insert("DOCKER_SOCKET".to_owned(), socket);
     mount_backup(variables)?;
     mount_history(variables);
-    let named = ["DOCKER_IMAGE", "REGISTRY_IMAGE"].map(|setting| variables.get(setting));
-    if named.contains(&None) {
+
+    let named_images = ["DOCKER_IMAGE", "REGISTRY_IMAGE"].map(|setting| variables.get(setting));
+    if named_images.contains(&None) {
         args.note("Building the images …");
         images::build("latest")?;
     }
-    for image in named
+    for image in named_images
         .into_iter()
         .flatten()
         .filter(|image| docker(&["image", "inspect", image]).is_err())
     {
-        // A name without a registry is a stranger's on Docker Hub.
+        // Never pull a bare name: it would resolve to somebody else's image on Docker Hub.
         ensure!(
             image.contains('/'),
             "there is no image {image}; `axolotl build-images --tag TAG` builds ours"
@@ -279,6 +301,7 @@ fn prepare(
         args.note(&format!("Pulling {image} …"));
         client::docker(&["pull", image])?;
     }
+
     let nodes = (1..=nodes).map(|number| format!("node{number}"));
     Ok(["registry".to_owned(), "gateway".to_owned()]
         .into_iter()
@@ -286,9 +309,12 @@ fn prepare(
         .collect())
 }
 
-/// Waits until the registry has made its admin token: it may want a token from readers.
+/// Returns a client of the registry once the registry has created its admin token. Even reads may
+/// need a token.
 async fn await_registry(project: &Project, timeout: Duration) -> anyhow::Result<RegistryClient> {
-    let (container, deadline) = (project.container("registry"), Instant::now() + timeout);
+    let container = project.container("registry");
+    let deadline = Instant::now() + timeout;
+
     loop {
         check_running(project)?;
         match project
@@ -297,7 +323,7 @@ async fn await_registry(project: &Project, timeout: Duration) -> anyhow::Result<
         {
             Ok(client) => return Ok(client.with_timeout(CALL_TIMEOUT)),
             Err(error) if Instant::now() >= deadline => return Err(error),
-            Err(_) => sleep(POLL).await,
+            Err(_) => sleep(POLL_INTERVAL).await,
         }
     }
 }
@@ -314,18 +340,19 @@ fn check_running(project: &Project) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn wait(
+/// Waits until the chain takes transactions. Returns the status of the registry and the gateway.
+async fn await_ready(
     args: &Startup,
     project: &Project,
     registry: &RegistryClient,
 ) -> anyhow::Result<(StatusResponse, GatewayStatus)> {
-    let (deadline, address) = (
-        Instant::now() + args.timeout,
-        project.published("gateway", 8545)?,
-    );
-    let mut shown = String::new();
+    let deadline = Instant::now() + args.timeout;
+    let gateway_address = project.published("gateway", 8545)?;
+    let mut last_progress = String::new();
+
     loop {
         check_running(project)?;
+
         let mut problems = vec!["the registry is unreachable".to_owned()];
         if let Ok(status) = registry.status().await {
             if let Some(warning) = status
@@ -339,18 +366,23 @@ async fn wait(
                 .into_iter()
                 .map(|(_, text)| text)
                 .collect();
-            let is_waiting = args.is_restored() && needs_take_over(&status);
-            if !is_waiting && has_target_nodes(&status, |_| false) && status.consensus_possible {
-                let gateway = GatewayStatus::local(address, CALL_TIMEOUT).await?;
+
+            let awaits_take_over = args.is_restored() && needs_take_over(&status);
+            if !awaits_take_over
+                && has_target_nodes(&status, |_| false)
+                && status.consensus_possible
+            {
+                let gateway = GatewayStatus::local(gateway_address, CALL_TIMEOUT).await?;
                 if gateway.is_ready() {
                     return Ok((status, gateway));
                 }
                 problems.push(gateway.to_string());
-            } else if progress(&status) != shown {
-                shown = progress(&status);
-                args.note(&format!("  {shown}"));
+            } else if progress(&status) != last_progress {
+                last_progress = progress(&status);
+                args.note(&format!("  {last_progress}"));
             }
         }
+
         ensure!(
             Instant::now() < deadline,
             "not ready after {}:\n  {}\n{}\nThe containers keep running. Run this command again to keep waiting, or `axolotl \
@@ -359,6 +391,6 @@ async fn wait(
             problems.join("\n  "),
             log_tail(&project.container("registry"))
         );
-        sleep(POLL).await;
+        sleep(POLL_INTERVAL).await;
     }
 }

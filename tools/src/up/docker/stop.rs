@@ -21,8 +21,8 @@ use crate::local::{
 
 /// Time for all nodes to exit; each takes 8 s at most.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
-/// Interval at which they are checked.
-const POLL: Duration = Duration::from_millis(100);
+/// Interval at which stopping nodes are checked.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Removes the chain's containers, and with `wipe` its volumes.
 pub(in crate::up) async fn run(
@@ -34,6 +34,7 @@ pub(in crate::up) async fn run(
     let network = &project.network;
     let containers = all_containers(&project)?;
     let volumes = project.volumes()?;
+
     if containers.is_empty() && (!wipe || volumes.is_empty()) {
         output::print(&format!(
             "Nothing was running: no container of the network {network}.\n"
@@ -42,13 +43,14 @@ pub(in crate::up) async fn run(
     } else {
         shut_down(&project).await?;
         remove_containers(&project)?;
-        // Somebody else's container may still be attached.
+        // Ignore a failure: somebody else's container may still be attached to the network.
         let _ = docker(&["network", "rm", network]);
         if wipe {
             remove_volumes(&project)?;
         }
         output::print("Stopped; no container is left.\n")?;
     }
+
     if wipe {
         let directory = site.directory()?;
         for name in REMEMBERED
@@ -63,7 +65,8 @@ pub(in crate::up) async fn run(
                 std::fs::remove_dir_all(&path).at("remove", &path)?;
             }
         }
-        // They stay if anything else is in them.
+
+        // The directory and its parent stay if anything else is in them.
         let _ = std::fs::remove_dir(&directory)
             .and_then(|()| std::fs::remove_dir(directory.with_file_name("")));
     } else if !volumes.is_empty() {
@@ -74,7 +77,7 @@ pub(in crate::up) async fn run(
     Ok(())
 }
 
-/// Returns the chain's containers, with that of the service `settings`.
+/// Returns the chain's containers, including that of the `settings` service.
 fn all_containers(project: &Project) -> anyhow::Result<Vec<String>> {
     let mut containers = project.containers(&[])?;
     let settings = format!("label=org.axolotl.settings-of={}", project.network);
@@ -99,24 +102,26 @@ pub(super) fn remove_containers(project: &Project) -> anyhow::Result<()> {
 
 /// Stops the nodes through the registry, which would otherwise replace them.
 pub(super) async fn shut_down(project: &Project) -> anyhow::Result<()> {
-    let nodes = || project.containers(&["label=org.axolotl.node", "status=running"]);
+    let running_nodes = || project.containers(&["label=org.axolotl.node", "status=running"]);
     let registry = project.container("registry");
+
     if project.runs("registry")? {
         output::note("Stopping the nodes …");
         let deadline = Instant::now() + STOP_TIMEOUT;
         match docker(&["exec", &registry, "axolotl-registry", "shutdown"]) {
             Ok(_) => {
-                while !nodes()?.is_empty() && Instant::now() < deadline {
-                    sleep(POLL).await;
+                while !running_nodes()?.is_empty() && Instant::now() < deadline {
+                    sleep(POLL_INTERVAL).await;
                 }
             }
             Err(error) => output::note(&format!("warning: {error}; stopping the nodes directly")),
         }
     }
+
     if project.containers(&[])?.contains(&registry) {
         docker(&["stop", "-t", "10", &registry])?;
     }
-    each(&["stop", "-t", "8"], &nodes()?)
+    each(&["stop", "-t", "8"], &running_nodes()?)
 }
 
 fn remove_volumes(project: &Project) -> anyhow::Result<()> {
@@ -125,18 +130,17 @@ fn remove_volumes(project: &Project) -> anyhow::Result<()> {
     each(&["volume", "rm"], &volumes)
 }
 
-/// Fails if a container has one of these volumes.
+/// Fails if a container mounts one of these volumes.
 pub(super) fn check_unused(volumes: &[String]) -> anyhow::Result<()> {
     let mut users = Vec::new();
     for volume in volumes {
-        let (filter, format) = (
-            format!("volume={volume}"),
-            format!("{{{{.Names}}}} has {volume}"),
-        );
+        let filter = format!("volume={volume}");
+        let format = format!("{{{{.Names}}}} has {volume}");
         users.extend(list(&[
             "ps", "--all", "--filter", &filter, "--format", &format,
         ])?);
     }
+
     ensure!(
         users.is_empty(),
         "volumes of the chain are in use; none was removed:\n  {}\nRemove those containers (docker rm -f NAME), then run this again",
@@ -145,7 +149,7 @@ pub(super) fn check_unused(volumes: &[String]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Names the networks of other chains that run: one of them may have been meant.
+/// Prints the networks of other running chains, since the user may have meant to stop one of them.
 fn warn_of_others() -> anyhow::Result<()> {
     let format = format!("{{{{.Label \"{NETWORK}\"}}}}");
     let mut networks = list(&[

@@ -1,4 +1,5 @@
-//! Reads and writes volumes. The engine allows that only through a container, so each call creates a short-lived one.
+//! Reads and writes volumes. Docker gives access to a volume only through a container, so each call
+//! creates a short-lived container.
 
 use std::{path::Path, process::Command};
 
@@ -14,8 +15,9 @@ use crate::{
     snapshot::volume::NodeVolume,
 };
 
-/// Tag of the containers' image. The chain's own may be gone or of an earlier release, and a dry run must not replace it.
-const TAG: &str = "restore";
+/// The image tag of the short-lived containers. The chain's own image may be gone or of an earlier
+/// release, and a dry run must not replace it.
+const IMAGE_TAG: &str = "restore";
 /// What a container needs to change the owner of files.
 const AS_ROOT: [&str; 3] = ["--user=0:0", "--cap-add=CHOWN", "--cap-add=DAC_OVERRIDE"];
 
@@ -25,33 +27,34 @@ pub(super) struct VolumeAccess {
     network: String,
 }
 
-/// A container that is removed when this is dropped.
-struct Temporary<'a>(&'a str);
+/// The name of a container that is removed on drop.
+struct TemporaryContainer<'a>(&'a str);
 
-impl Drop for Temporary<'_> {
+impl Drop for TemporaryContainer<'_> {
     fn drop(&mut self) {
-        // The next restore or `down` removes one that stays.
+        // If this fails, the next restore or `down` removes the container.
         let _ = docker(&["rm", "--force", self.0]);
     }
 }
 
 impl VolumeAccess {
-    /// Builds the image, and removes the container of a killed restore.
+    /// Builds the image, and removes the container that a killed restore may have left.
     pub(super) fn new(project: &Project) -> anyhow::Result<Self> {
-        images::build_targets(TAG, &["node"])?;
+        images::build_targets(IMAGE_TAG, &["node"])?;
         let network = project.network.clone();
         let container = format!("axolotl-{network}-restore");
-        drop(Temporary(&container));
+        drop(TemporaryContainer(&container));
         Ok(Self { container, network })
     }
 
-    /// Creates the container, and the volume if that is missing. It has no node's label, so the registry ignores it.
+    /// Creates the container, and the volume if it is missing. The container has no node label, so
+    /// the registry ignores it.
     fn create(
         &self,
         volume: &str,
-        options: &[&str],
-        flags: &[&str],
-    ) -> anyhow::Result<Temporary<'_>> {
+        docker_options: &[&str],
+        program_flags: &[&str],
+    ) -> anyhow::Result<TemporaryContainer<'_>> {
         client::output(
             Command::new("docker")
                 .args(["create", "--name", &self.container, "--network=none"])
@@ -59,15 +62,15 @@ impl VolumeAccess {
                 .arg("--security-opt=no-new-privileges:true")
                 .arg(format!("--label={NETWORK}={}", self.network))
                 .arg(format!("--volume={volume}:/data"))
-                .args(options)
-                .arg(format!("axolotl-node:{TAG}"))
+                .args(docker_options)
+                .arg(format!("axolotl-node:{IMAGE_TAG}"))
                 .args(["snapshot", "volume", "/data"])
-                .args(flags),
+                .args(program_flags),
         )?;
-        Ok(Temporary(&self.container))
+        Ok(TemporaryContainer(&self.container))
     }
 
-    /// Returns what a node's volume holds. A node that runs answers through its socket in the volume.
+    /// Returns what a node's volume holds. A running node answers through its socket in the volume.
     pub(super) fn inspect(&self, volume: &str) -> anyhow::Result<Option<NodeVolume>> {
         let container = self.create(volume, &[], &[])?;
         let json = docker(&["start", "--attach", container.0])?;
@@ -78,11 +81,10 @@ impl VolumeAccess {
     pub(super) fn copy_out(&self, volume: &str, directory: &Path) -> anyhow::Result<()> {
         create_private_dir(directory)?;
         let container = self.create(volume, &[], &[])?;
-        // Docker reads a relative path with a colon as a container's.
-        let (from, to) = (
-            format!("{}:/data/.", container.0),
-            std::path::absolute(directory)?,
-        );
+
+        let from = format!("{}:/data/.", container.0);
+        // Docker would read a relative path with a colon as `CONTAINER:PATH`.
+        let to = std::path::absolute(directory)?;
         client::output(Command::new("docker").arg("cp").arg(from).arg(to))
             .map(drop)
             .with_context(|| format!("copying the volume {volume} to {}", directory.display()))
@@ -91,10 +93,9 @@ impl VolumeAccess {
     /// Creates a volume with a directory's files, which are durable when this returns.
     pub(super) fn copy_in(&self, directory: &Path, volume: &str) -> anyhow::Result<()> {
         let container = self.create(volume, &AS_ROOT, &["--chown"])?;
-        let (from, to) = (
-            std::path::absolute(directory)?.join("."),
-            format!("{}:/data", container.0),
-        );
+
+        let from = std::path::absolute(directory)?.join(".");
+        let to = format!("{}:/data", container.0);
         client::output(Command::new("docker").arg("cp").arg(from).arg(to))
             .and_then(|_| docker(&["start", "--attach", container.0]))
             .map(drop)

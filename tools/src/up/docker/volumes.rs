@@ -1,7 +1,8 @@
 //! The volumes of a chain of containers, as the site of a restore.
 //!
-//! A volume cannot be renamed, so publishing copies. No volume is removed before its copy in `superseded/` is durable. A staged
-//! directory is renamed once its volume is complete, and a repeated command leaves that volume alone: its node may have voted.
+//! A volume cannot be renamed, so staged data is published by copying it. No volume is removed
+//! before its copy in `superseded/` is durable. A staged directory is renamed once its volume is
+//! complete. A repeated command then leaves that volume alone, because its node may have voted.
 
 use std::{
     collections::BTreeMap,
@@ -17,7 +18,7 @@ use axolotl_registry::store;
 use axolotl_settings::Sources;
 
 use super::{
-    project::{Compose, Project, SERVICES},
+    project::{Compose, NODE_SERVICES, Project},
     size, stop,
     volume_access::VolumeAccess,
 };
@@ -31,13 +32,13 @@ use crate::{
 pub(crate) struct Volumes {
     project: Project,
     access: VolumeAccess,
-    /// The volume of each disk that the survey found.
-    surveyed: OnceLock<BTreeMap<String, String>>,
+    /// The volume of each disk that [`Self::disks`] found, by the name that it gave the disk.
+    volume_by_disk: OnceLock<BTreeMap<String, String>>,
 }
 
 impl Volumes {
-    /// Most validators of a restart. The registry adds the others afterwards.
-    pub(crate) const MAX_VALIDATORS: usize = SERVICES;
+    /// The most validators that a restart begins with. The registry adds the others afterwards.
+    pub(crate) const MAX_VALIDATORS: usize = NODE_SERVICES;
 
     pub(crate) fn open(args: &Startup, sources: &Sources) -> anyhow::Result<Self> {
         let project = Project::lock(sources)?;
@@ -48,48 +49,55 @@ impl Volumes {
         Ok(Self {
             access: VolumeAccess::new(&project)?,
             project,
-            surveyed: OnceLock::new(),
+            volume_by_disk: OnceLock::new(),
         })
     }
 
-    /// Returns the nodes that hold a chain, by their labels. One without a label of its own goes by its volume's name.
+    /// Returns the nodes that hold a chain, by their labels. A node whose label is missing or
+    /// already taken is named after its volume.
     pub(crate) fn disks(&self) -> anyhow::Result<Vec<(String, anyhow::Result<DiskState>)>> {
-        let (mut disks, mut surveyed) = (Vec::new(), BTreeMap::<String, String>::new());
+        let mut disks = Vec::new();
+        let mut volume_by_disk = BTreeMap::<String, String>::new();
         for volume in self.project.node_volumes()? {
             match self.access.inspect(&volume) {
                 Ok(None) => {}
                 Ok(Some(found)) => {
                     let label = found.label.map(|label| label.to_string());
-                    let unique = label.filter(|label| !surveyed.contains_key(label));
+                    let unique = label.filter(|label| !volume_by_disk.contains_key(label));
                     let name = unique.unwrap_or_else(|| volume.clone());
-                    surveyed.insert(name.clone(), volume);
+                    volume_by_disk.insert(name.clone(), volume);
                     disks.push((name, Ok(found.state)));
                 }
                 Err(error) => disks.push((format!("volume {volume}"), Err(error))),
             }
         }
-        self.surveyed.get_or_init(|| surveyed);
+
+        self.volume_by_disk.get_or_init(|| volume_by_disk);
         Ok(disks)
     }
 
     /// Copies the data of a stopped node from [`Self::disks`] into `work`.
     pub(crate) fn disk(&self, label: &str, work: &Path) -> anyhow::Result<PathBuf> {
-        let volume = self.surveyed.get().and_then(|all| all.get(label));
+        let volume = self.volume_by_disk.get().and_then(|all| all.get(label));
         let volume = volume.with_context(|| format!("{label} has no volume"))?;
         ensure!(
             list(&["ps", "--quiet", "--filter", &format!("volume={volume}")])?.is_empty(),
             "{label} runs, so its volume {volume} cannot be copied; stop it first (`axolotl down --docker`)"
         );
+
         let copy = work.join(volume);
         self.access.copy_out(volume, &copy)?;
         Ok(copy)
     }
 
-    /// Copies the registry's data into `work`, with its settings where a registry of processes has them.
+    /// Copies the registry's data and settings into `work`, laid out as for a registry that runs as
+    /// a process. Returns `None` if there is no store.
     pub(crate) fn registry(&self, work: &Path) -> anyhow::Result<Option<PathBuf>> {
-        let (present, copy) = (self.project.volumes()?, work.join("registry-volume"));
+        let existing_volumes = self.project.volumes()?;
+        let copy = work.join("registry-volume");
+
         for volume in ["registry_data", "registry_settings"].map(|name| self.project.volume(name)) {
-            if present.contains(&volume) {
+            if existing_volumes.contains(&volume) {
                 self.access.copy_out(&volume, &copy)?;
             }
             if !store::directory(&copy).exists() {
@@ -105,7 +113,7 @@ impl Volumes {
         stop::remove_containers(&self.project)
     }
 
-    /// Replaces the volumes by what is staged and ready, the registry's last. It can be repeated.
+    /// Replaces the volumes with the staged data, the registry's volume last. Safe to repeat.
     pub(crate) fn publish(
         &self,
         staging: &Staging,
@@ -142,27 +150,32 @@ impl Volumes {
 
     fn replace(&self, staging: &Staging, args: &Startup) -> anyhow::Result<()> {
         let project = &self.project;
-        // Somebody may have run Compose since an interruption.
+        // Somebody may have run Compose since an earlier attempt was interrupted.
         stop::remove_containers(project)?;
+
         let registry = project.volume("registry_data");
-        let mut old = project.volumes()?;
-        old.retain(|volume| *volume == registry);
-        let mut new = Vec::new();
+        let mut to_supersede = project.volumes()?;
+        to_supersede.retain(|volume| *volume == registry);
+        let mut to_fill = Vec::new();
+
         if let Some(signed) = staging.restart()? {
-            // The new registry would start every node that still has a volume.
-            old.extend(project.node_volumes()?);
+            // Supersede every node's volume: the new registry would start any node that has one.
+            to_supersede.extend(project.node_volumes()?);
             for node in signed.record.members.iter().map(|member| &member.node_id) {
-                let (staged, volume) =
-                    (staging.node(node), project.volume(&format!("{node}_data")));
-                match staged.exists() {
-                    true => new.push((staged, volume)),
-                    false => old.retain(|other| *other != volume),
+                let staged = staging.node(node);
+                let volume = project.volume(&format!("{node}_data"));
+                if staged.exists() {
+                    to_fill.push((staged, volume));
+                } else {
+                    // An earlier attempt filled this volume, and its node may have voted since.
+                    to_supersede.retain(|other| *other != volume);
                 }
             }
         }
-        new.push((staging.registry(), registry));
-        self.supersede(&old, staging)?;
-        for (staged, volume) in new {
+        to_fill.push((staging.registry(), registry));
+
+        self.supersede(&to_supersede, staging)?;
+        for (staged, volume) in to_fill {
             args.note(&format!("Filling the volume {volume} …"));
             self.access.copy_in(&staged, &volume)?;
             fs::rename(&staged, staged.with_extension("published")).at("rename", &staged)?;
@@ -171,17 +184,19 @@ impl Volumes {
         Ok(())
     }
 
-    /// Moves volumes to the directory for what is replaced.
+    /// Copies each volume durably into `superseded/`, and then removes the volume.
     fn supersede(&self, volumes: &[String], staging: &Staging) -> anyhow::Result<()> {
         if volumes.is_empty() {
             return Ok(());
         }
         stop::check_unused(volumes)?;
+
         let directory = staging.superseded()?;
         output::note(&format!(
             "The old data is kept in {}; never start it again.",
             directory.display()
         ));
+
         let partial = directory.join("partial");
         for volume in volumes {
             if partial.exists() {
@@ -191,13 +206,16 @@ impl Volumes {
             File::open(&partial)
                 .and_then(|copy| rustix::fs::syncfs(copy).map_err(std::io::Error::from))
                 .at("sync", &partial)?;
-            // After an interruption the volume may be a half-filled new one, which must not replace the old one's copy.
+
+            // After an interruption, this may be a new, half-filled volume. Its copy must not
+            // replace the copy of the old volume.
             let mut copy = directory.join(volume);
             while copy.exists() {
                 copy.as_mut_os_string().push(".later");
             }
             fs::rename(&partial, &copy).at("rename to", &copy)?;
             sync_dir(&directory)?;
+
             docker(&["volume", "rm", volume])?;
         }
         Ok(())

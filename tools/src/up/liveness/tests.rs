@@ -26,6 +26,6 @@ fn a_crash_loop_backs_off_until_a_process_stays_up() {
         liveness.record(Responded);
         assert_eq!(liveness.exited().as_millis(), delay_ms);
     }
-    (0..PROBES).for_each(|_| liveness.record(Responded));
+    (0..PROBES_PER_TIMEOUT).for_each(|_| liveness.record(Responded));
     assert_eq!(liveness.exited(), MIN_BACKOFF);
 }

@@ -1,6 +1,7 @@
 //! The directory `TEMPLATE.download`, in which work outlasts an interruption or a rehearsal.
 //!
-//! Values belong to one block. Keys stay valid for every later block of the chain, so they are what a rehearsal keeps.
+//! Downloaded values are valid for only one block. Keys (addresses and slots) stay valid for every
+//! later block of the chain, so a rehearsal keeps the keys and discards the values.
 
 use std::{
     fs::{self, DirBuilder, File},
@@ -28,17 +29,18 @@ pub(super) const PAGES: &str = "pages.journal";
 pub(super) const VALUES: &str = "values.journal";
 /// The keys from traces.
 pub(super) const KEYS: &str = "keys.journal";
-/// The state of the replay, which itself notices another chain.
+/// The replay's database. The replay checks for itself that the database is of the node's chain.
 pub(super) const REPLAY: &str = "replay.redb";
 
-/// What the files belong to.
+/// Records which chain and block the files in the directory belong to.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 struct Bookmark {
     #[serde(flatten)]
     head: OldHead,
-    /// Height and hash of an ancestor, which identifies the chain after the head was replaced.
+    /// Height and hash of an ancestor, which still identifies the chain if a reorganization
+    /// replaces the head.
     settled: Option<(u64, B256)>,
-    /// What gave the last rehearsal its state.
+    /// The method by which the last rehearsal obtained the state.
     rehearsed: Option<Method>,
     /// Whether the download of this head has ended.
     #[serde(default)]
@@ -61,7 +63,8 @@ pub(super) struct Directory {
 }
 
 impl Directory {
-    /// Opens the directory for the template `out`. If there is none, it takes over that of a rehearsal beside it.
+    /// Opens the directory for the template `out`. If there is none, takes over the directory of a
+    /// rehearsal in the same parent directory, or else creates one.
     pub(super) fn open(node: &OldNode, out: &Path) -> anyhow::Result<Self> {
         let path = out.with_added_extension(EXTENSION);
         if !path.is_dir() {
@@ -69,13 +72,15 @@ impl Directory {
                 Some((rehearsal, _lock)) => {
                     fs::rename(&rehearsal, &path).at("rename", &rehearsal)?;
                 }
-                // Besu's genesis files often have private keys.
+                // Only the owner may read the directory: it gets a copy of the genesis, and Besu's
+                // genesis files often have private keys.
                 None => DirBuilder::new()
                     .mode(0o700)
                     .create(&path)
                     .at("create", &path)?,
             }
         }
+
         let mut directory = Self {
             _lock: lock(&path)?,
             bookmark: journal::load(&path.join(BOOKMARK))?,
@@ -89,11 +94,13 @@ impl Directory {
     fn drop_foreign_work(&mut self, node: &OldNode) -> anyhow::Result<()> {
         match &mut self.bookmark {
             Some(old) if node.has(old.head.number, old.head.hash)? => {}
+            // A reorganization replaced the head. Trace the blocks above the settled one again.
             Some(old) if old.has_settled_block(node)? => {
                 old.is_done = true;
                 let settled = old.settled.map_or(0, |(number, _)| number);
                 traces::rewind(&self.file(KEYS), settled + 1)?;
             }
+            // The files belong to another chain, or there is no bookmark.
             _ => {
                 self.bookmark = None;
                 self.discard(&[KEYS])?;
@@ -111,12 +118,13 @@ impl Directory {
     }
 
     /// Returns the block whose download was interrupted.
-    pub(super) fn interrupted(&self) -> Option<OldHead> {
-        let bookmark = self.bookmark.filter(|bookmark| !bookmark.is_done);
-        bookmark.map(|bookmark| bookmark.head)
+    pub(super) fn interrupted_head(&self) -> Option<OldHead> {
+        self.bookmark
+            .filter(|bookmark| !bookmark.is_done)
+            .map(|bookmark| bookmark.head)
     }
 
-    pub(super) fn rehearsed(&self) -> Option<Method> {
+    pub(super) fn rehearsed_method(&self) -> Option<Method> {
         self.bookmark?.rehearsed
     }
 
@@ -124,15 +132,15 @@ impl Directory {
         journal::has_checkpoint(&self.file(journal))
     }
 
-    /// Turns to the state of this block, and discards the values of any other.
-    pub(super) fn turn_to(&mut self, ancestry: &Ancestry) -> Result<(), FileError> {
-        if self.interrupted() != Some(ancestry.head) {
+    /// Makes the head of `ancestry` the block to download, and discards any other block's values.
+    pub(super) fn set_target(&mut self, ancestry: &Ancestry) -> Result<(), FileError> {
+        if self.interrupted_head() != Some(ancestry.head) {
             self.discard(&[PAGES, VALUES])?;
         }
         self.save(Bookmark {
             head: ancestry.head,
             settled: Some(ancestry.settled()),
-            rehearsed: self.rehearsed(),
+            rehearsed: self.rehearsed_method(),
             is_done: false,
         })
     }
@@ -149,7 +157,7 @@ impl Directory {
     }
 
     /// Removes the files that each run writes again.
-    pub(super) fn tidy(&self) -> Result<(), FileError> {
+    pub(super) fn remove_temporary_files(&self) -> Result<(), FileError> {
         remove_if_there(&self.file(TEMPLATE))?;
         remove_if_there(&self.file(GENESIS)).map(drop)
     }
@@ -166,7 +174,7 @@ impl Directory {
         self.discard(&[PAGES, VALUES])
     }
 
-    /// Removes the directory. Files of others stay, and make this fail.
+    /// Removes the directory. Fails if it holds files that the import did not create, which stay.
     pub(super) fn remove(self) -> Result<(), FileError> {
         self.discard(&[PAGES, KEYS, VALUES])?;
         remove_if_there(&self.file(REPLAY))?;
@@ -200,6 +208,7 @@ fn newest_rehearsal(node: &OldNode, parent: &Path) -> anyhow::Result<Option<(Pat
             found.push((bookmark.head.number, path, lock));
         }
     }
+
     let newest = found.into_iter().max_by_key(|(height, ..)| *height);
     Ok(newest.map(|(_, path, lock)| (path, lock)))
 }

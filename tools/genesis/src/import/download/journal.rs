@@ -1,4 +1,5 @@
-//! An append-only file with a checkpoint: its valid length, and the cursor at which its writer resumes.
+//! An append-only file with a checkpoint: the file's valid length, and the cursor at which its
+//! writer resumes.
 
 use std::{
     fs::File,
@@ -10,7 +11,8 @@ use std::{
 use axolotl_files::{At, FileError, read_if_there, remove_if_there, write_atomic};
 use serde::{Serialize, de::DeserializeOwned};
 
-/// Most work that a crash loses. Each checkpoint costs three syncs.
+/// The time between checkpoints, which is the most work that a crash loses. Each checkpoint costs
+/// three syncs.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(1);
 /// A checkpoint has a few numbers and hashes.
 const MAX_CHECKPOINT_BYTES: u64 = 4 << 10;
@@ -20,11 +22,11 @@ pub(super) struct Journal<C: Serialize> {
     file: BufWriter<File>,
     /// Length and cursor at the last commit.
     committed: Option<(u64, C)>,
-    saved_at: Instant,
+    last_checkpoint_at: Instant,
 }
 
 impl<C: Serialize> Journal<C> {
-    /// Opens a journal at its checkpoint. Without a usable one, it is empty.
+    /// Opens a journal at its checkpoint. Without a usable checkpoint, the journal starts empty.
     pub(super) fn open(path: &Path) -> Result<Self, FileError>
     where
         C: DeserializeOwned,
@@ -35,12 +37,14 @@ impl<C: Serialize> Journal<C> {
             .open(path)
             .at("open", path)?;
         let length = file.metadata().at("read", path)?.len();
-        let committed = load::<(u64, C)>(&checkpoint(path))?.filter(|(valid, _)| *valid <= length);
+        let committed = load::<(u64, C)>(&checkpoint_path(path))?
+            .filter(|(valid_length, _)| *valid_length <= length);
+
         let mut journal = Self {
             path: path.to_owned(),
             file: BufWriter::new(file),
             committed,
-            saved_at: Instant::now(),
+            last_checkpoint_at: Instant::now(),
         };
         journal.roll_back()?;
         Ok(journal)
@@ -71,12 +75,14 @@ impl<C: Serialize> Journal<C> {
         Ok(BufReader::new(file))
     }
 
-    /// Keeps what was written; work resumes at `cursor`.
+    /// Marks all that was written as valid, with `cursor` as the place to resume. The commit
+    /// becomes durable with the next checkpoint.
     pub(super) fn commit(&mut self, cursor: C) -> Result<(), FileError> {
         self.file.flush().at("write", &self.path)?;
         let length = self.file.get_ref().metadata().at("read", &self.path)?.len();
         self.committed = Some((length, cursor));
-        if self.saved_at.elapsed() >= CHECKPOINT_INTERVAL {
+
+        if self.last_checkpoint_at.elapsed() >= CHECKPOINT_INTERVAL {
             self.save_checkpoint()?;
         }
         Ok(())
@@ -85,8 +91,8 @@ impl<C: Serialize> Journal<C> {
     fn save_checkpoint(&mut self) -> Result<(), FileError> {
         if let Some(committed) = &self.committed {
             self.file.get_ref().sync_data().at("sync", &self.path)?;
-            save(&checkpoint(&self.path), committed)?;
-            self.saved_at = Instant::now();
+            save(&checkpoint_path(&self.path), committed)?;
+            self.last_checkpoint_at = Instant::now();
         }
         Ok(())
     }
@@ -115,16 +121,16 @@ impl<C: Serialize> Drop for Journal<C> {
     }
 }
 
-fn checkpoint(journal: &Path) -> PathBuf {
+fn checkpoint_path(journal: &Path) -> PathBuf {
     journal.with_extension("checkpoint")
 }
 
 pub(super) fn has_checkpoint(journal: &Path) -> bool {
-    checkpoint(journal).exists()
+    checkpoint_path(journal).exists()
 }
 
 pub(super) fn remove(journal: &Path) -> Result<(), FileError> {
-    remove_if_there(&checkpoint(journal))?;
+    remove_if_there(&checkpoint_path(journal))?;
     remove_if_there(journal).map(drop)
 }
 

@@ -1,4 +1,4 @@
-//! The addresses and slots that the old state may hold. A key too many costs only a read.
+//! The addresses and slots that the old state may hold. A superfluous key costs only a read.
 
 use std::{iter, path::Path};
 
@@ -29,7 +29,7 @@ use crate::import::{
     own, reader,
 };
 
-/// Two ring buffers (EIP-4788).
+/// The slots of the beacon roots contract, which has two ring buffers (EIP-4788).
 const BEACON_ROOT_SLOTS: u64 = 2 * 8191;
 /// Excess, count, head and tail of a request queue (EIP-7002, EIP-7251).
 const QUEUE_SLOTS: u64 = 4;
@@ -72,22 +72,23 @@ impl Key {
     }
 }
 
-/// Takes keys in any order, and any number of times.
+/// Collects keys on disk. They may be added in any order, and more than once.
 pub(super) struct Keys {
     sorter: Sorter,
-    count: u64,
+    /// Includes duplicates.
+    added_count: u64,
 }
 
 impl Keys {
     pub(super) fn new(scratch: &Path) -> Self {
         Self {
             sorter: Sorter::new(scratch),
-            count: 0,
+            added_count: 0,
         }
     }
 
     pub(super) fn add(&mut self, key: Key) -> Result<(), FileError> {
-        self.count += 1;
+        self.added_count += 1;
         self.sorter.push(&key.encode(), &[])
     }
 
@@ -99,7 +100,8 @@ impl Keys {
         Key::all(address, slots).try_for_each(|key| self.add(key))
     }
 
-    /// Adds what neither blocks nor traces show up to block `head`. Returns the origin of the old chain.
+    /// Adds the keys that neither blocks nor traces reveal up to block `head`: those of the system
+    /// contracts and of the genesis. Returns the origin of the old chain.
     pub(super) fn add_untraced(
         &mut self,
         node: &OldNode,
@@ -120,12 +122,13 @@ impl Keys {
         ] {
             self.add_account(address, (0..slots).map(|slot| B256::from(U256::from(slot))))?;
         }
+
         let Some(mut genesis) = genesis else {
             return Ok(Origin::ZERO);
         };
         let mut accounts = Accounts::new(scratch);
-        let document = reader::genesis(genesis.text(progress), &mut accounts, false);
-        let document = document.map_err(|error| in_file(error, Some(&genesis.name)))?;
+        let document = reader::genesis(genesis.text(progress), &mut accounts, false)
+            .map_err(|error| in_file(error, Some(&genesis.name)))?;
         accounts.for_each(|entry| {
             let (address, slot) = match entry {
                 Entry::Account(account) => (account.address, None),
@@ -133,6 +136,7 @@ impl Keys {
             };
             Ok(self.add(Key { address, slot })?)
         })?;
+
         if own::is_own(&document) {
             self.add_administrators(node)?;
         }
@@ -141,7 +145,8 @@ impl Keys {
         Ok(Origin::of_document(&document).unwrap_or_default())
     }
 
-    /// Adds every address among the settings: the beneficiary of a block reward need not be the block's `miner`.
+    /// Adds every address among the settings, because a setting may name a beneficiary of block
+    /// rewards that is not the block's `miner`.
     fn add_addresses_in(&mut self, settings: &Value) -> Result<(), FileError> {
         match settings {
             Value::String(text) => {
@@ -157,9 +162,10 @@ impl Keys {
         }
     }
 
-    /// Adds the roles that the epoch records of an Axolotl chain granted.
+    /// Adds the slots of the roles that the epoch records of an Axolotl chain granted.
     fn add_administrators(&mut self, node: &OldNode) -> anyhow::Result<()> {
         self.add_account(PERMISSIONS_ADDRESS, [B256::from(REPLACEABLE_SLOT)])?;
+
         let mut after = Epoch(0);
         loop {
             let page: Vec<PastEpochChange> =
@@ -177,6 +183,7 @@ impl Keys {
                     self.add_account(PERMISSIONS_ADDRESS, slots)?;
                 }
             }
+
             match page.last() {
                 Some(last) if last.epoch > after => after = last.epoch,
                 _ => return Ok(()),
@@ -190,10 +197,12 @@ impl Keys {
         mut last: Option<Key>,
         progress: &ProgressBar,
     ) -> Result<impl Iterator<Item = Result<Key, FileError>>, FileError> {
-        progress.set_length(self.count);
+        progress.set_length(self.added_count);
         let mut sorted = self.sorter.sorted()?;
         let records = iter::from_fn(move || sorted.next().transpose()).inspect(|_| progress.inc(1));
         let keys = records.map(|record| record.map(|(key, _)| Key::decode(&key)));
+
+        // The keys are sorted, so one comparison skips both duplicates and keys up to `last`.
         Ok(keys.filter(move |key| {
             let Ok(key) = key else { return true };
             let is_new = Some(*key) > last;

@@ -1,5 +1,6 @@
-//! The state by `debug_accountRange`, written as its pages. Storage is read apart, because a node gives up on a page with the
-//! whole storage of a large contract.
+//! Downloads the state with `debug_accountRange`, and writes it in the form of that method's pages.
+//! Storage is read separately, because a node gives up on a page that includes the whole storage of
+//! a large contract.
 
 use std::{collections::BTreeMap, io::Write, path::Path};
 
@@ -20,20 +21,22 @@ use crate::import::{
 };
 
 const METHOD: &str = "debug_accountRange";
-/// The most that geth returns.
+/// The most accounts that geth returns in a page.
 const PAGE_ACCOUNTS: usize = 256;
 
-/// The node cannot list its state. Besu's method of that name has other parameters, and returns no balances.
+/// The node cannot list its state. This includes Besu, whose `debug_accountRange` has other
+/// parameters and returns no balances.
 #[derive(Debug, thiserror::Error)]
 #[error("the node cannot list its state")]
 pub(super) struct Unsupported;
 
-/// How a node reads the parameters. Each refuses the other's first key.
+/// How a node reads the parameters of `debug_accountRange`. A node refuses the first request in the
+/// other dialect, because the start key is encoded differently.
 #[derive(Clone, Copy)]
 enum Dialect {
     /// The key is hexadecimal, and the last flag includes accounts without a preimage.
     Geth,
-    /// The key is Base64, and that flag excludes them, as in geth 1.10.3.
+    /// The key is Base64, and the last flag excludes accounts without a preimage (geth 1.10.3).
     GoQuorum,
 }
 
@@ -48,12 +51,12 @@ impl Dialect {
 }
 
 /// The fields of an account, unparsed: a balance may be a number of any size.
-type Fields = BTreeMap<String, Box<RawValue>>;
+type AccountFields = BTreeMap<String, Box<RawValue>>;
 
 #[derive(Deserialize)]
 struct Page {
     root: Option<String>,
-    accounts: BTreeMap<String, Fields>,
+    accounts: BTreeMap<String, AccountFields>,
     /// Base64, or hexadecimal in recent releases of geth.
     next: Option<String>,
 }
@@ -80,17 +83,22 @@ impl Page {
         out: &mut dyn Write,
         mut storage: Option<&mut StorageReader<'_>>,
     ) -> anyhow::Result<()> {
-        let (root, next) = (json!(self.root), json!(self.next));
+        let root = json!(self.root);
+        let next = json!(self.next);
         write!(out, r#"{{"root":{root},"next":{next},"accounts":{{"#)?;
+
         for (index, (name, fields)) in self.accounts.iter().enumerate() {
             let hash = |field: &str| serde_json::from_str::<B256>(fields.get(field)?.get()).ok();
-            // Without its preimage an account is named by its hash, or by the zero address.
+
+            // Without its preimage, an account is named by its hash, or by the zero address.
             let address = name.parse::<Address>().ok();
             let address = address
                 .filter(|address| hash("key").is_none_or(|key| key == keccak256(address)))
                 .ok_or(StateFault::NoPreimage)?;
             let comma = if index == 0 { "" } else { "," };
             write!(out, r#"{comma}"{address:#x}":{{"#)?;
+
+            // If the storage is read separately, it replaces the page's own `storage` field.
             let has_slots =
                 hash("root").is_some_and(|root| root != Account::default().storage_root);
             let reader = storage.as_deref_mut().filter(|_| has_slots);
@@ -114,18 +122,21 @@ impl Page {
 struct Pager<'a> {
     node: &'a OldNode,
     head: u64,
-    /// The one that worked last is in front.
+    /// The dialect that worked last comes first.
     dialects: [Dialect; 2],
-    size: PageSize,
+    page_size: PageSize,
 }
 
 impl Pager<'_> {
-    fn without_storage(&mut self, start: B256) -> anyhow::Result<Page> {
+    /// Fetches a page without storage. Tries the other dialect if the node refuses the request.
+    fn fetch_without_storage(&mut self, start: B256) -> anyhow::Result<Page> {
         let fetch = |pager: &mut Self| {
-            let (dialect, head) = (pager.dialects[0], pager.head);
+            let dialect = pager.dialects[0];
+            let head = pager.head;
             let params = |accounts| dialect.params(head, start, accounts, false);
-            pager.node.page(METHOD, &mut pager.size, params)
+            pager.node.page(METHOD, &mut pager.page_size, params)
         };
+
         match fetch(self) {
             Err(error) if is_unsupported(&error) => {
                 self.dialects.reverse();
@@ -135,20 +146,22 @@ impl Pager<'_> {
         }
     }
 
-    /// Returns `None` if the page was too large, and the next one will be smaller.
-    fn with_storage(&mut self, start: B256) -> anyhow::Result<Option<Page>> {
-        let accounts = self.size.get();
+    /// Fetches a page that includes storage. Returns `None` if the page was too large, in which
+    /// case the next attempt asks for fewer accounts.
+    fn fetch_with_storage(&mut self, start: B256) -> anyhow::Result<Option<Page>> {
+        let accounts = self.page_size.get();
         let params = self.dialects[0].params(self.head, start, accounts, true);
         match self.node.try_large(METHOD, &params) {
             Ok(page) => Ok(Some(page)),
             Err(error) if !error.is_overload() => Err(error).context(METHOD),
-            Err(_) if self.size.shrink_below(accounts) => Ok(None),
+            Err(_) if self.page_size.shrink_below(accounts) => Ok(None),
             Err(error) => Err(error).context(METHOD).context(Unsupported),
         }
     }
 }
 
-/// Writes the pages of the state at `head` to the journal at `path`, whose cursor is the next key, if there is one.
+/// Writes the pages of the state at `head` to the journal at `path`. The journal's cursor is the
+/// start key of the next page, or `None` after the last page.
 pub(super) fn download(
     node: &OldNode,
     head: OldHead,
@@ -161,29 +174,33 @@ pub(super) fn download(
         node,
         head: head.number,
         dialects: [Dialect::Geth, Dialect::GoQuorum],
-        size: PageSize::new(PAGE_ACCOUNTS),
+        page_size: PageSize::new(PAGE_ACCOUNTS),
     };
-    // Keys are hashes, so their first bytes measure the progress.
+
+    // Keys are hashes and thus evenly distributed, so their first two bytes measure the progress.
     begin(progress, "downloading accounts", 1 << 16);
     while let Some(start) = journal.cursor().copied().unwrap_or(Some(B256::ZERO)) {
         progress.set_position(u16::from_be_bytes([start[0], start[1]]).into());
-        let mut page = match pager.without_storage(start) {
+        let mut page = match pager.fetch_without_storage(start) {
             Err(error) if start.is_zero() && is_unsupported(&error) => {
                 return Err(error.context(Unsupported));
             }
             page => page?,
         };
+
         match page.write(&mut journal, Some(&mut storage)) {
+            // The node cannot serve storage separately, so fetch the page again with its storage.
             Err(error) if is_unsupported(&error) || error.is::<Untraceable>() => {
                 journal.roll_back()?;
-                let Some(whole) = pager.with_storage(start)? else {
+                let Some(page_with_storage) = pager.fetch_with_storage(start)? else {
                     continue;
                 };
-                page = whole;
+                page = page_with_storage;
                 page.write(&mut journal, None)?;
             }
             written => written?,
         }
+
         let next = page.next_after(start)?;
         ensure!(next.is_none() || page.root.is_some(), Unsupported);
         journal.commit(next)?;

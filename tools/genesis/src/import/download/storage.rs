@@ -1,7 +1,8 @@
-//! The storage of one contract by `debug_storageRangeAt`.
+//! Downloads the storage of one contract with `debug_storageRangeAt`.
 //!
-//! That method serves the state before a transaction, and a frozen chain has none after its head. So it is asked for the state
-//! before the head, and the slots that the head wrote are found in its trace.
+//! That method serves the state before a given transaction, and a frozen chain has no transaction
+//! after its head. So this module asks for the state before the head block, and finds the slots
+//! that the head block wrote in the block's trace.
 
 use std::{collections::BTreeMap, io::Write};
 
@@ -18,9 +19,11 @@ use crate::import::{
 };
 
 const METHOD: &str = "debug_storageRangeAt";
-/// Slots of a page: 0.9 MB, and far below a node's 30 s even if each takes a disk read.
+/// The most slots in a page. Such a page has 0.9 MB, and takes far less than a node's timeout of
+/// 30 s even if each slot needs a disk read.
 const PAGE_SLOTS: usize = 4_096;
 
+/// One page of a contract's storage.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Range {
@@ -36,15 +39,15 @@ struct Slot {
     value: U256,
 }
 
-/// Values at the head of the slots that it wrote.
-type LastWrites = BTreeMap<Address, BTreeMap<B256, U256>>;
+/// The slots that the head block wrote, with their values after that block.
+type HeadWrites = BTreeMap<Address, BTreeMap<B256, U256>>;
 
 pub(super) struct StorageReader<'a> {
     node: &'a OldNode,
     head: OldHead,
-    size: PageSize,
-    /// Read with the first contract.
-    last_writes: Option<LastWrites>,
+    page_size: PageSize,
+    /// Fetched when the first contract is written.
+    head_writes: Option<HeadWrites>,
 }
 
 impl<'a> StorageReader<'a> {
@@ -52,50 +55,54 @@ impl<'a> StorageReader<'a> {
         Self {
             node,
             head,
-            size: PageSize::new(PAGE_SLOTS),
-            last_writes: None,
+            page_size: PageSize::new(PAGE_SLOTS),
+            head_writes: None,
         }
     }
 
     /// Writes the storage at the head as a JSON object.
     pub(super) fn write(&mut self, address: Address, out: &mut dyn Write) -> anyhow::Result<()> {
-        let last_writes = match &mut self.last_writes {
+        let head_writes = match &mut self.head_writes {
             Some(writes) => writes,
-            none => none.insert(last_writes(self.node, self.head.number)?),
+            none => none.insert(head_writes(self.node, self.head.number)?),
         };
-        let newer = last_writes.get(&address).cloned().unwrap_or_default();
+        let written_by_head = head_writes.get(&address).cloned().unwrap_or_default();
+
         let mut comma = "";
         out.write_all(b"{")?;
         let mut write = |slot: B256, value: U256| {
             let before = std::mem::replace(&mut comma, ",");
             write!(out, r#"{before}"{slot}":"{value:#x}""#)
         };
+
+        // Write the slots that the head block left unchanged, and then the ones that it wrote.
         let mut next = Some(B256::ZERO);
         while let Some(start) = next {
             let params = |slots| json!([self.head.hash, 0, address, start, slots]);
-            let range: Range = self.node.page(METHOD, &mut self.size, params)?;
+            let range: Range = self.node.page(METHOD, &mut self.page_size, params)?;
             for Slot { key, value } in range.storage.into_values() {
                 let slot = key.ok_or(StateFault::NoPreimage)?;
-                if !newer.contains_key(&slot) {
+                if !written_by_head.contains_key(&slot) {
                     write(slot, value)?;
                 }
             }
             next = range.next_key;
             ensure!(next.is_none_or(|next| next > start), Unsupported);
         }
-        for (slot, value) in newer {
+        for (slot, value) in written_by_head {
             write(slot, value)?;
         }
         Ok(out.write_all(b"}")?)
     }
 }
 
-fn last_writes(node: &OldNode, head: u64) -> anyhow::Result<LastWrites> {
+fn head_writes(node: &OldNode, head: u64) -> anyhow::Result<HeadWrites> {
     let block = node.blocks(head..=head).next();
     let keys = traces::of_block(node, block.context(HeadFault::Missing(head))??)?;
     let slots = || keys.iter().filter_map(|key| Some((key.address, key.slot?)));
     let params = slots().map(|(address, slot)| json!([address, slot, U64::from(head)]));
-    let mut writes = LastWrites::new();
+
+    let mut writes = HeadWrites::new();
     for (value, (address, slot)) in node.batch("eth_getStorageAt", params).zip(slots()) {
         writes.entry(address).or_default().insert(slot, value?);
     }

@@ -1,4 +1,5 @@
-//! Finds the addresses and slots that blocks wrote to. Only keys are taken from traces: clients disagree about their values.
+//! Finds the addresses and slots that blocks wrote to. Only keys are taken from traces, because
+//! clients disagree about the values in them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,11 +26,13 @@ use crate::import::{
     reader::quoted,
 };
 
-/// Blocks and transactions, in sum, from which on a batch is traced. This bounds the response, unless one block has more.
+/// A batch is traced once its blocks and transactions add up to this number. This bounds the size
+/// of the response, unless a single block has more transactions.
 const BATCH_WEIGHT: usize = 256;
-/// For one transaction; geth's default is 5 s.
+/// The time limit for tracing one transaction. geth's default is 5 s.
 const TRACE_TIMEOUT: &str = "300s";
-/// A tracer in ES5 that names what a transaction may write, in the form of `prestateTracer`'s diff mode.
+/// A JavaScript (ES5) tracer that lists the accounts and slots that a transaction may write. Its
+/// result has the form of `prestateTracer`'s diff mode.
 const SCRIPT: &str = r#"{
   post: {},
   creatorDepth: 0,
@@ -61,7 +64,7 @@ const SCRIPT: &str = r#"{
 
 const TRACERS: [Tracer; 3] = [Tracer::StateDiff, Tracer::Prestate, Tracer::Script];
 
-/// No tracer works; a line for each.
+/// No tracer works. The string has one line for each tracer's failure.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "the node cannot trace its blocks:\n{0}\nTraces need an archive node with Besu's TRACE API, geth's debug API or Axolotl's \
@@ -93,6 +96,7 @@ struct Diff {
     post: BTreeMap<Address, Written>,
 }
 
+/// The slots that a transaction wrote in one account.
 #[derive(Deserialize)]
 struct Written {
     #[serde(default)]
@@ -123,16 +127,21 @@ impl Tracer {
         let params = blocks
             .clone()
             .map(|block| json!([U64::from(block.number()), self.options()]));
-        let (method, mut keys) = (self.method(), BTreeSet::new());
+        let method = self.method();
+
+        let mut keys = BTreeSet::new();
         for (traces, block) in node.batch::<Vec<Trace>>(method, params).zip(blocks) {
             let number = block.number();
             let traces = traces.with_context(|| format!("block {number}"))?;
+
             // Besu returns an empty list, and no error, if it lacks the parent state.
-            let (traced, all) = (traces.len(), block.transactions.len());
+            let traced = traces.len();
+            let all = block.transactions.len();
             ensure!(
                 traced >= all,
                 "block {number}: {method} traced {traced} of {all} transactions"
             );
+
             for trace in traces {
                 if let Some(error) = trace.error {
                     bail!("block {number}: {method}: {}", quoted(&error));
@@ -150,7 +159,8 @@ impl Tracer {
     }
 }
 
-/// Adds the keys of these blocks to `keys`, by way of the journal at `path`, whose cursor is the next height.
+/// Adds the keys of these blocks to `keys`. They are first saved in the journal at `path`, whose
+/// cursor is the next height to trace.
 pub(super) fn collect(
     node: &OldNode,
     heights: RangeInclusive<u64>,
@@ -159,10 +169,13 @@ pub(super) fn collect(
     progress: &ProgressBar,
 ) -> anyhow::Result<()> {
     let mut journal = Journal::<u64>::open(path)?;
-    let (first, last) = (*journal.cursor().unwrap_or(heights.start()), *heights.end());
+    let first = *journal.cursor().unwrap_or(heights.start());
+    let last = *heights.end();
+
     begin(progress, "tracing blocks", (last + 1).saturating_sub(first));
     let mut tracers = TRACERS;
-    let (mut batch, mut weight) = (Vec::new(), 0);
+    let mut batch = Vec::new();
+    let mut weight = 0;
     for block in node.blocks(first..=last) {
         let block = block.context("tracing needs all blocks")?;
         let number = block.number();
@@ -171,19 +184,21 @@ pub(super) fn collect(
         if weight < BATCH_WEIGHT && number < last {
             continue;
         }
-        let mut found = trace(node, &mut tracers, &batch)?;
+
+        let mut written_keys = trace(node, &mut tracers, &batch)?;
         if matches!(tracers[0], Tracer::Script) {
             let signers = clique_signers(node, &batch)?;
-            found.extend(signers.into_iter().flat_map(|signer| Key::all(signer, [])));
+            written_keys.extend(signers.into_iter().flat_map(|signer| Key::all(signer, [])));
         }
         for block in batch.drain(..) {
-            found.extend(payees(node, block)?.into_iter().map(|address| Key {
+            written_keys.extend(payees(node, block)?.into_iter().map(|address| Key {
                 address,
                 slot: None,
             }));
             progress.inc(1);
         }
-        for key in found {
+
+        for key in written_keys {
             journal.write_all(&key.encode())?;
         }
         journal.commit(number + 1)?;
@@ -191,7 +206,8 @@ pub(super) fn collect(
     }
 
     begin(progress, "sorting", journal.committed_bytes());
-    let (mut records, mut record) = (journal.read_from(0)?, [0; Key::BYTES]);
+    let mut records = journal.read_from(0)?;
+    let mut record = [0; Key::BYTES];
     while !records.fill_buf()?.is_empty() {
         records.read_exact(&mut record)?;
         keys.add(Key::decode(&record))?;
@@ -215,6 +231,7 @@ fn trace(
         }
         tracers.rotate_left(1);
     }
+
     failures.dedup();
     Err(Untraceable(failures.join("\n")).into())
 }
@@ -224,7 +241,8 @@ pub(super) fn of_block(node: &OldNode, block: OldBlock) -> anyhow::Result<BTreeS
     trace(node, &mut { TRACERS }, &[block])
 }
 
-/// Makes the journal at `path` resume at `height` at the latest. Keys of replaced blocks stay, and cost only a read.
+/// Makes the journal at `path` resume at `height` at the latest. The keys of replaced blocks stay
+/// in the journal, where each costs only a read.
 pub(super) fn rewind(path: &Path, height: u64) -> Result<(), FileError> {
     let mut journal = Journal::<u64>::open(path)?;
     match journal.cursor() {
@@ -233,14 +251,15 @@ pub(super) fn rewind(path: &Path, height: u64) -> Result<(), FileError> {
     }
 }
 
-/// Returns the accounts that may have earned the fees of these blocks under Clique, where `miner` is zero or a vote.
-/// [`SCRIPT`] does not see fees.
+/// Returns the accounts that may have earned the fees of these blocks under Clique, where `miner`
+/// is zero or a vote. The [`SCRIPT`] tracer does not see who is paid the fees.
 fn clique_signers(node: &OldNode, blocks: &[OldBlock]) -> anyhow::Result<Vec<Address>> {
-    // The parent's signers, because a block may vote its own signer out.
+    // Ask for the signers of each block's parent, because a block may vote its own signer out.
     let params = blocks
         .iter()
         .filter(|block| !block.transactions.is_empty())
         .map(|block| json!([U64::from(block.number() - 1)]));
+
     let mut all = Vec::new();
     for signers in node.batch::<Vec<Address>>("clique_getSigners", params) {
         match signers {

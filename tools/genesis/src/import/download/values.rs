@@ -21,15 +21,17 @@ use crate::import::{
     old_node::{OldNode, is_unsupported},
 };
 
-/// Keys whose values are in memory at a time.
+/// The number of keys whose values are in memory at a time.
 const BATCH_KEYS: usize = 256;
 
 /// How far the dump is written. A line may span many batches.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 struct Cursor {
+    /// The last key that was handled. The download resumes after it.
     last: Option<Key>,
     /// The account whose line is not closed yet.
     open: Option<Address>,
+    /// Whether the open account's line has a slot, so that the next slot needs a comma.
     has_slots: bool,
 }
 
@@ -43,7 +45,9 @@ impl Cursor {
             storage_root,
             code,
         } = account;
-        (self.open, self.has_slots) = (Some(*address), false);
+        self.open = Some(*address);
+        self.has_slots = false;
+
         let root = json!(storage_root);
         write!(
             out,
@@ -58,7 +62,10 @@ impl Cursor {
     }
 
     fn end_account(&mut self, out: &mut dyn Write) -> io::Result<()> {
-        self.open.take().map_or(Ok(()), |_| out.write_all(b"}}\n"))
+        if self.open.take().is_some() {
+            out.write_all(b"}}\n")?;
+        }
+        Ok(())
     }
 }
 
@@ -75,10 +82,9 @@ pub(super) fn download(
     if journal.cursor().is_none() {
         writeln!(journal, "{}", json!({ "root": root }))?;
     }
-    let (mut cursor, head) = (
-        journal.cursor().copied().unwrap_or_default(),
-        U64::from(head),
-    );
+    let mut cursor = journal.cursor().copied().unwrap_or_default();
+    let head = U64::from(head);
+
     begin(progress, "downloading accounts", 0);
     let mut keys = keys.sorted_after(cursor.last, progress)?.peekable();
     while keys.peek().is_some() {
@@ -87,12 +93,15 @@ pub(super) fn download(
             .take(BATCH_KEYS)
             .collect::<Result<Vec<_>, _>>()?;
         cursor.last = batch.last().copied();
+
+        // Drop the keys of accounts that do not exist. The open account is from an earlier batch.
         let addresses = batch
             .iter()
             .filter(|key| key.slot.is_none())
             .map(|key| key.address);
-        let accounts = accounts(node, head, &Vec::from_iter(addresses))?;
+        let accounts = existing_accounts(node, head, &Vec::from_iter(addresses))?;
         batch.retain(|key| cursor.open == Some(key.address) || accounts.contains_key(&key.address));
+
         let params = batch
             .iter()
             .filter_map(|key| Some(json!([key.address, key.slot?, head])));
@@ -109,6 +118,7 @@ pub(super) fn download(
         }
         journal.commit(cursor)?;
     }
+
     cursor.end_account(&mut journal)?;
     Ok(journal.commit(cursor)?)
 }
@@ -121,18 +131,20 @@ struct Proof {
 }
 
 impl Proof {
-    /// Returns whether the proof ends in the account's leaf, which holds the rest of its key. Clients differ in what the other
-    /// fields say of an absent account.
+    /// Returns whether the account exists: the proof then ends in the account's leaf, which holds
+    /// the end of the hashed address. The proof's other fields cannot decide this, because clients
+    /// fill them differently for an absent account.
     fn includes(&self, address: Address) -> bool {
-        let rest = &keccak256(address)[16..];
-        self.account_proof
-            .last()
-            .is_some_and(|leaf| leaf.windows(rest.len()).any(|bytes| bytes == rest))
+        let key_suffix = &keccak256(address)[16..];
+        self.account_proof.last().is_some_and(|leaf| {
+            leaf.windows(key_suffix.len())
+                .any(|bytes| bytes == key_suffix)
+        })
     }
 }
 
-/// Returns those of the accounts that exist.
-fn accounts(
+/// Fetches the accounts at `addresses`, and returns the ones that exist at block `head`.
+fn existing_accounts(
     node: &OldNode,
     head: U64,
     addresses: &[Address],
@@ -152,8 +164,10 @@ fn accounts(
             code: code?,
         });
     }
-    // A genesis, or a block before EIP-161, can leave empty accounts in the trie, and only a proof tells them from absent
-    // ones. A contract's proof has its storage root, by which an error can name the contract that lacks slots.
+
+    // Fetch proofs for two kinds of account. A genesis, or a block before EIP-161, can leave empty
+    // accounts in the trie, and only a proof distinguishes them from absent accounts. A contract's
+    // proof has its storage root, which lets an error name the contract whose slots are missing.
     let is_empty = |account: &OldAccount| {
         account.nonce == 0 && account.balance.is_zero() && account.code.is_empty()
     };
@@ -175,6 +189,7 @@ fn accounts(
             Err(error) => return Err(error),
         };
     }
+
     accounts.retain(|account| !is_empty(account) || account.storage_root.is_some());
     Ok(accounts
         .into_iter()

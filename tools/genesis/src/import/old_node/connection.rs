@@ -19,7 +19,7 @@ use super::OldNode;
 #[derive(Args, Clone, Debug, Default)]
 pub(crate) struct ConnectionArgs {
     /// HTTP proxy for calls to the old node, such as http://NAME:PASSWORD@proxy:3128.
-    // A text, because clap would repeat an invalid value with its password.
+    // Parsed later, because clap would print an invalid value together with its password.
     #[arg(long, env = "OUTBOUND_PROXY", value_name = "URL")]
     outbound_proxy: Option<String>,
     /// Hosts, domains and networks that are reached without OUTBOUND_PROXY, comma-separated.
@@ -50,13 +50,16 @@ impl ConnectionArgs {
         let rpc_token_file = token_file.map(PathBuf::from);
         let token = RpcTokenArgs { rpc_token_file }.read()?;
 
-        let proxy = self.outbound_proxy.as_deref().map(str::parse::<ProxyUrl>);
-        let proxy = proxy
+        let proxy = self
+            .outbound_proxy
+            .as_deref()
+            .map(str::parse::<ProxyUrl>)
             .transpose()
             .map_err(|why| Usage(format!("OUTBOUND_PROXY: {why}")))?;
         let outbound = Outbound::new(proxy, self.no_proxy.as_deref());
 
-        // The variable may be set for the new chain, whose CA has not signed the old node's certificate.
+        // Trust the system's CAs too. `CA_FILE` may be set for the new chain, whose CA has not
+        // signed the old node's certificate.
         let has_tls = url.trim().to_ascii_lowercase().starts_with("https:");
         let trust = match self.ca.as_deref().filter(|_| has_tls) {
             Some(file) => read_ca_file(file)?.with_system(),

@@ -6,24 +6,27 @@ const FIRST_DELAY: Duration = Duration::from_millis(100);
 const MAX_DELAY: Duration = Duration::from_secs(10);
 /// Longest `Retry-After` that is obeyed.
 const MAX_REQUESTED_DELAY: Duration = Duration::from_secs(60);
-/// Pages in a row after which the size doubles. At the node's limit, one more than this many fails.
-const GROWTH_PAGES: u32 = 16;
+/// The page size doubles after this many successes in a row. At the node's limit, one request
+/// therefore fails for every this many that succeed.
+const SUCCESSES_BEFORE_GROWTH: u32 = 16;
 
 /// The delays between the attempts at one request.
 pub(super) struct Backoff {
-    next: Duration,
+    next_delay: Duration,
 }
 
 impl Backoff {
     pub(super) fn new() -> Self {
-        Self { next: FIRST_DELAY }
+        Self {
+            next_delay: FIRST_DELAY,
+        }
     }
 
     /// Returns the next delay, which is at least what the server `requested`.
     pub(super) fn delay(&mut self, requested: Option<Duration>) -> Duration {
         let requested = requested.unwrap_or_default().min(MAX_REQUESTED_DELAY);
-        let delay = self.next.max(requested);
-        self.next = (self.next * 2).min(MAX_DELAY);
+        let delay = self.next_delay.max(requested);
+        self.next_delay = (self.next_delay * 2).min(MAX_DELAY);
         delay
     }
 }
@@ -32,16 +35,16 @@ impl Backoff {
 #[derive(Clone, Copy)]
 pub(in crate::import) struct PageSize {
     items: usize,
-    max: usize,
-    successes: u32,
+    max_items: usize,
+    consecutive_successes: u32,
 }
 
 impl PageSize {
-    pub(in crate::import) fn new(max: usize) -> Self {
+    pub(in crate::import) fn new(max_items: usize) -> Self {
         Self {
-            items: max,
-            max,
-            successes: 0,
+            items: max_items,
+            max_items,
+            consecutive_successes: 0,
         }
     }
 
@@ -49,16 +52,19 @@ impl PageSize {
         self.items
     }
 
-    /// Returns whether the next page is smaller than one of `items`, which failed.
-    pub(in crate::import) fn shrink_below(&mut self, items: usize) -> bool {
-        (self.items, self.successes) = ((items / 2).max(1), 0);
-        self.items < items
+    /// Halves the size after a request for `failed_items` items failed. Returns `false` if no
+    /// smaller request is possible.
+    pub(in crate::import) fn shrink_below(&mut self, failed_items: usize) -> bool {
+        self.items = (failed_items / 2).max(1);
+        self.consecutive_successes = 0;
+        self.items < failed_items
     }
 
     pub(super) fn note_success(&mut self) {
-        self.successes += 1;
-        if self.successes == GROWTH_PAGES {
-            (self.items, self.successes) = ((self.items * 2).min(self.max), 0);
+        self.consecutive_successes += 1;
+        if self.consecutive_successes == SUCCESSES_BEFORE_GROWTH {
+            self.items = (self.items * 2).min(self.max_items);
+            self.consecutive_successes = 0;
         }
     }
 }

@@ -152,7 +152,7 @@ fn delays_double_up_to_a_limit_and_obey_the_server() {
 }
 
 #[test]
-fn a_page_recovers_its_size() {
+fn the_page_size_halves_after_failures_and_grows_back() {
     let mut size = PageSize::new(4);
     assert_eq!(
         [4, 2, 1].map(|items| size.shrink_below(items)),

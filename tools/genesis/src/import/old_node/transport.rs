@@ -1,7 +1,8 @@
 //! One HTTP request to the old node, and what its failure means.
 //!
-//! The commands' JSON-RPC client drops the status of a response that has a JSON-RPC error, and parses each result into a tree.
-//! Retries need the status, and blocks are too large for trees.
+//! The JSON-RPC client of the other commands does not fit here. It drops the HTTP status of a
+//! response that has a JSON-RPC error, and retries need that status. It also parses each result
+//! into a JSON tree, for which blocks are too large.
 
 use std::time::Duration;
 
@@ -27,39 +28,40 @@ const MAX_REDIRECTS: usize = 4;
 
 const OTHER_CA: &str =
     "its certificate comes from a CA that is not trusted here; name that CA with CA_FILE";
-/// Most of an error page that is read; a JSON-RPC error fits.
+/// How much of an error response is read. This is enough for a JSON-RPC error.
 const MAX_ERROR_BYTES: usize = 16 << 10;
 /// geth's code for a call that exceeds its timeout.
 const TIMED_OUT: i64 = -32002;
 /// geth's code for a batch whose response exceeds its limit.
 const RESPONSE_TOO_LARGE: i64 = -32003;
 
-/// What one request may take.
+/// Limits on the duration of one request and on the size of its response.
 #[derive(Clone, Copy)]
 pub(super) struct Limits {
     timeout: Duration,
-    bytes: usize,
+    max_response_bytes: usize,
 }
 
 impl Limits {
     /// For the first call, so that a wrong address fails soon.
     pub(super) const FIRST: Self = Self {
         timeout: CONNECT_TIMEOUT,
-        bytes: 1 << 20,
+        max_response_bytes: 1 << 20,
     };
     /// For a request that can be repeated in smaller parts.
     pub(super) const DIVISIBLE: Self = Self {
         timeout: Duration::from_secs(60),
-        bytes: 16 << 20,
+        max_response_bytes: 16 << 20,
     };
-    /// For any other. A trace may take minutes, and GoQuorum's 700 million gas buy 87 MB of call data in hexadecimal.
+    /// For a request that cannot be split. A trace may take minutes, and a GoQuorum block of 700
+    /// million gas can hold call data that takes 87 MB in hexadecimal.
     pub(super) const WHOLE: Self = Self {
         timeout: Duration::from_secs(600),
-        bytes: 128 << 20,
+        max_response_bytes: 128 << 20,
     };
 }
 
-/// Why a call gave no result. No variant has a secret of the URL.
+/// Why a call gave no result. No variant contains a secret from the URL.
 #[derive(Debug, thiserror::Error)]
 pub(in crate::import) enum CallError {
     #[error("{url} is unreachable: {why}")]
@@ -117,7 +119,7 @@ impl CallError {
         self.is_rate_limit()
             || match self {
                 Self::Unreachable { .. } | Self::Interrupted { .. } => true,
-                // Cloudflare has the statuses from 520 on.
+                // Cloudflare uses the statuses from 520 on.
                 Self::Status { status, .. } => {
                     matches!(status.as_u16(), 408 | 502..=504 | 520..=529)
                 }
@@ -126,7 +128,8 @@ impl CallError {
             }
     }
 
-    /// Returns whether a smaller request may succeed. GoQuorum hangs up at its timeout, which a proxy reports as 502.
+    /// Returns whether a smaller request may succeed. GoQuorum closes the connection at its
+    /// timeout, which a proxy reports as 502.
     pub(in crate::import) fn is_overload(&self) -> bool {
         match self {
             Self::Interrupted { .. } | Self::TooLarge { .. } => true,
@@ -146,7 +149,7 @@ impl CallError {
     }
 }
 
-/// The JSON of a result.
+/// The unparsed JSON result of one call, or its error.
 pub(super) type Outcome = Result<Box<RawValue>, CallError>;
 
 #[derive(Deserialize)]
@@ -159,14 +162,14 @@ struct Response {
 
 pub(super) struct Transport {
     http: reqwest::Client,
-    /// As it was given, without credentials.
+    /// The node's URL as the user gave it, but without credentials.
     url: Url,
     route: Route,
     secrets: Secrets,
 }
 
 impl Transport {
-    /// Credentials in the URL outrank the token.
+    /// Creates the transport. Credentials in the URL take precedence over `token`.
     pub(super) fn new(
         url: &str,
         token: Option<&BearerToken>,
@@ -177,7 +180,9 @@ impl Transport {
         let secrets = route.secrets();
         let (url, credentials) = basic_auth::split(url);
         let authorization = credentials.or(token.map(BearerToken::header));
-        // After any other redirect the call would be repeated as a GET, without its body.
+
+        // Follow only 307 and 308. After any other redirect, the call would be repeated as a GET,
+        // without its body.
         let redirects = Policy::custom(|attempt| match attempt.status().as_u16() {
             307 | 308 if attempt.previous().len() <= MAX_REDIRECTS => attempt.follow(),
             _ => attempt.stop(),
@@ -190,6 +195,7 @@ impl Transport {
             .redirect(redirects)
             .connect_timeout(CONNECT_TIMEOUT)
             .build()?;
+
         let url = url.parse()?;
         Ok(Self {
             http,
@@ -210,26 +216,34 @@ impl Transport {
         method: &str,
         params: &[Value],
     ) -> Result<Vec<Outcome>, CallError> {
-        let calls = params.iter().enumerate();
-        let calls = calls.map(|(id, params)| request(id, method, params));
+        let calls = params
+            .iter()
+            .enumerate()
+            .map(|(id, params)| request(id, method, params));
         let body = self.post(&calls.collect(), Limits::DIVISIBLE).await?;
+
+        // Responses may arrive in any order. Each one's ID is the index of its call.
         let mut outcomes = Vec::from_iter(params.iter().map(|_| None));
         for response in self.parse::<Vec<Response>>(&body)? {
             let id = response.id.as_u64().and_then(|id| usize::try_from(id).ok());
-            if let Some(place) = id.and_then(|id| outcomes.get_mut(id)) {
-                *place = Some(self.outcome(response));
+            if let Some(outcome) = id.and_then(|id| outcomes.get_mut(id)) {
+                *outcome = Some(self.outcome(response));
             }
         }
+
         let outcomes = outcomes.into_iter().collect::<Option<_>>();
         outcomes.ok_or_else(|| self.unexpected("the batch lacks responses"))
     }
 
     pub(super) fn parse<T: DeserializeOwned>(&self, json: &[u8]) -> Result<T, CallError> {
-        serde_json::from_slice(json).map_err(|error| match error.is_data() {
-            true => self.unexpected(&error.to_string()),
-            false => CallError::Unexpected {
-                quote: self.quote(json),
-            },
+        serde_json::from_slice(json).map_err(|error| {
+            if error.is_data() {
+                self.unexpected(&error.to_string())
+            } else {
+                CallError::Unexpected {
+                    quote: self.quote(json),
+                }
+            }
         })
     }
 
@@ -237,14 +251,16 @@ impl Transport {
         let request = self.http.post(self.url.clone()).json(request);
         let response = request.timeout(limits.timeout).send().await;
         let mut response = response.map_err(|error| self.failure(error))?;
+
         let status = response.status();
         if status.is_success() {
-            let body = http_client::read_body(response, limits.bytes).await;
-            let bytes = limits.bytes;
-            return body
+            let bytes = limits.max_response_bytes;
+            return http_client::read_body(response, bytes)
+                .await
                 .map_err(|error| self.failure(error))?
                 .ok_or(CallError::TooLarge { bytes });
         }
+
         let retry_after = response.headers().get(RETRY_AFTER);
         let retry_after = retry_after.and_then(|value| value.to_str().ok()?.parse().ok());
         let mut body = Vec::new();
@@ -253,7 +269,9 @@ impl Transport {
         {
             body.extend_from_slice(&chunk);
         }
-        // Besu and Axolotl send some JSON-RPC errors with these statuses. With any other, the status says more.
+
+        // Besu and Axolotl send some JSON-RPC errors with these statuses. Any other status is more
+        // informative than an error in the body.
         if matches!(status.as_u16(), 400 | 404 | 500)
             && let Ok(Response {
                 error: Some(error), ..
@@ -261,6 +279,7 @@ impl Transport {
         {
             return Err(self.refusal(&error));
         }
+
         Err(CallError::Status {
             url: url_secrets::shown(self.url.as_str()),
             status,
@@ -285,6 +304,7 @@ impl Transport {
         struct Data {
             reason: String,
         }
+
         let data = error.try_data_as::<Data>().and_then(Result::ok);
         CallError::Refused {
             code: error.code,
@@ -296,7 +316,9 @@ impl Transport {
 
     fn failure(&self, error: reqwest::Error) -> CallError {
         let url = url_secrets::shown(self.url.as_str());
-        let (is_tls, is_connect) = (ServerFault::behind(&error).is_some(), error.is_connect());
+        let is_tls = ServerFault::behind(&error).is_some();
+        let is_connect = error.is_connect();
+
         let diagnosis = match ServerFault::behind(&error) {
             // The usual advice names a join token, which only a registry has.
             Some(ServerFault::OtherCa) => Some(OTHER_CA.to_owned()),
@@ -305,10 +327,13 @@ impl Transport {
         let error = error.without_url();
         let cause = diagnosis.unwrap_or_else(|| http::cause(&error));
         let why = self.route.explain(&error, cause);
-        match (is_tls, is_connect) {
-            (true, _) => CallError::Tls { url, why },
-            (false, true) => CallError::Unreachable { url, why },
-            (false, false) => CallError::Interrupted { url, why },
+
+        if is_tls {
+            CallError::Tls { url, why }
+        } else if is_connect {
+            CallError::Unreachable { url, why }
+        } else {
+            CallError::Interrupted { url, why }
         }
     }
 

@@ -1,4 +1,5 @@
-//! A block with its transactions, as the old node's JSON-RPC shows it. Clients differ in the fields that they leave out.
+//! A block with its transactions, as the old node's JSON-RPC shows it. Clients differ in the
+//! fields that they leave out.
 
 use alloy_consensus::{Header, crypto::secp256k1::recover_signer_unchecked};
 use alloy_eips::{eip2930::AccessList, eip7702::SignedAuthorization};
@@ -11,7 +12,7 @@ use serde::{Deserialize, de::IgnoredAny};
 
 use crate::import::{heights::Withdrawal, old_node::OldNode};
 
-/// Bytes with which `extraData` begins under Clique and IBFT.
+/// The length of the vanity, the free-form prefix of `extraData` under Clique and IBFT.
 const VANITY_BYTES: usize = 32;
 const SEAL_BYTES: usize = 65;
 /// The values of `v` by which GoQuorum marks a private transaction.
@@ -65,13 +66,17 @@ impl FullBlock {
         self.number.to()
     }
 
-    /// Estimates its memory.
-    pub(super) fn bytes(&self) -> usize {
-        let transactions = self.transactions.iter();
-        let transactions = transactions.map(|tx| size_of::<OldTransaction>() + tx.input.len());
-        size_of::<Self>() + self.extra_data.len() + transactions.sum::<usize>()
+    /// Estimates the memory that the block takes.
+    pub(super) fn estimated_bytes(&self) -> usize {
+        let transaction_bytes: usize = self
+            .transactions
+            .iter()
+            .map(|tx| size_of::<OldTransaction>() + tx.input.len())
+            .sum();
+        size_of::<Self>() + self.extra_data.len() + transaction_bytes
     }
 
+    /// Fetches the block's uncles from the node, and records the height and miner of each.
     pub(super) fn with_uncles(mut self, node: &OldNode) -> anyhow::Result<Self> {
         for index in 0..self.uncles.len() {
             let uncle = node.uncle(self.hash, index)?;
@@ -81,15 +86,19 @@ impl FullBlock {
         Ok(self)
     }
 
-    /// Returns the account that sealed a block of Clique (EIP-225), whose `miner` is a vote.
+    /// Returns the account that sealed a block of Clique (EIP-225). There, `miner` holds a vote
+    /// about a signer, and not the block's author.
     pub(super) fn clique_signer(&self) -> Option<Address> {
         let (unsealed, seal) = self.extra_data.split_last_chunk::<SEAL_BYTES>()?;
-        // Some releases of geth show the signer in place of the vote.
-        let is_altered = !self.miner.is_zero() && self.hash_with(&self.extra_data)? != self.hash;
-        signer(seal, self.hash_with(unsealed)?).filter(|_| !is_altered)
+        // Some releases of geth show the signer as `miner`, in place of the vote. The header then
+        // no longer matches its hash, and recovery would give a wrong address.
+        let is_miner_replaced =
+            !self.miner.is_zero() && self.hash_with(&self.extra_data)? != self.hash;
+        signer(seal, self.hash_with(unsealed)?).filter(|_| !is_miner_replaced)
     }
 
-    /// Returns the account that proposed a block of GoQuorum's IBFT, whose `miner` is a vote; `None` for one of QBFT.
+    /// Returns the account that proposed a block of GoQuorum's IBFT, where `miner` holds a vote.
+    /// Returns `None` for a block of QBFT.
     pub(super) fn ibft_proposer(&self) -> Option<Address> {
         let (vanity, mut rest) = self.extra_data.split_at_checked(VANITY_BYTES)?;
         let IbftExtra {
@@ -100,10 +109,9 @@ impl FullBlock {
             seal: Bytes::new(),
             committed_seals: Vec::new(),
         });
-        signer(
-            &seal,
-            keccak256(self.hash_with(&[vanity, &unsealed].concat())?),
-        )
+
+        let unsealed_hash = self.hash_with(&[vanity, &unsealed].concat())?;
+        signer(&seal, keccak256(unsealed_hash))
     }
 
     /// Returns the hash of the header with this `extraData`.
@@ -137,7 +145,11 @@ pub(in crate::import) fn is_readable(json: &[u8]) -> bool {
         return false;
     };
 
-    let _ = (block.bytes(), block.clique_signer(), block.ibft_proposer());
+    let _ = (
+        block.estimated_bytes(),
+        block.clique_signer(),
+        block.ibft_proposer(),
+    );
     for transaction in &block.transactions {
         let _ = (transaction.has_private_mark(), transaction.env());
     }
@@ -152,7 +164,8 @@ fn signer(seal: &[u8], hash: B256) -> Option<Address> {
 #[serde(rename_all = "camelCase")]
 pub(super) struct OldTransaction {
     pub(super) hash: B256,
-    /// Not recovered, so Besu's other curve makes no difference.
+    /// The sender that the node names. It is not recovered from the signature, so Besu's other
+    /// elliptic curve makes no difference.
     from: Address,
     to: Option<Address>,
     nonce: U64,
@@ -174,7 +187,8 @@ pub(super) struct OldTransaction {
 }
 
 impl OldTransaction {
-    /// Returns whether GoQuorum would take it for private. Elsewhere these values mean chain ID 1.
+    /// Returns whether GoQuorum would treat the transaction as private. For other clients, the same
+    /// values of `v` mean chain ID 1.
     pub(super) fn has_private_mark(&self) -> bool {
         self.v
             .is_some_and(|v| PRIVATE_V.contains(&v.saturating_to()))

@@ -1,4 +1,5 @@
-//! Runs old transactions under the new chain's rules too, each on the state that it had, and lists those that end differently.
+//! Runs old transactions under the new chain's rules too, each on the state that it originally ran
+//! on, and lists the transactions that end differently.
 //!
 //! Gas used and fees always differ, and do not count.
 
@@ -21,10 +22,12 @@ use super::{
 };
 use crate::import::report::MAX_PER_REASON;
 
-/// A multiple of the old gas limit that covers every repricing: the steepest is that of `SLOAD`, from 50 to 2,100.
+/// A multiple of the old gas limit that covers every repricing. The steepest repricing is that of
+/// `SLOAD`, from 50 to 2,100 gas.
 const AMPLE_GAS_FACTOR: u64 = 42;
 
-/// Why a transaction ends differently, the most harmful first. Its name is the `code` in JSON.
+/// Why a transaction ends differently. The variants are ordered from the most harmful, and their
+/// names are the `code` in JSON.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, thiserror::Error,
 )]
@@ -66,12 +69,13 @@ pub(super) struct AffectedTransactions {
     pub(super) last_block: u64,
 }
 
-/// The transactions since the old chain's last fork, under both rules.
+/// The result of running the transactions since the old chain's last fork under both sets of rules.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(in crate::import) struct Comparison {
     pub(super) compared: u64,
     pub(super) differing: u64,
-    /// By cause, and then the most recent first. Only the most recent of a cause are kept.
+    /// Sorted by cause, and then the most recent first. At most [`MAX_PER_REASON`] entries of a
+    /// cause are kept.
     pub(super) changes: Vec<AffectedTransactions>,
 }
 
@@ -80,25 +84,33 @@ impl Comparison {
         self.compared == 0
     }
 
-    /// Counts a transaction, which is newer than all others.
+    /// Counts a transaction, which must be newer than all that were counted before. `change` has
+    /// the contract and the cause if the transaction ends differently.
     pub(super) fn add(&mut self, change: Option<(Address, Cause)>, block: u64, transaction: B256) {
         self.compared += 1;
         let Some((contract, code)) = change else {
             return;
         };
         self.differing += 1;
+
+        // The entries of this cause are `first..end`.
         let first = self.changes.partition_point(|change| change.code < code);
         let end = self.changes.partition_point(|change| change.code <= code);
-        let same = (first..end).find(|index| self.changes[*index].contract == contract);
-        let earlier = same.map_or(0, |index| self.changes[index].transactions);
-        if let Some(index) = same.or_else(|| (end - first == MAX_PER_REASON).then(|| end - 1)) {
+        let existing_index = (first..end).find(|index| self.changes[*index].contract == contract);
+        let earlier_count = existing_index.map_or(0, |index| self.changes[index].transactions);
+
+        // The new entry replaces the contract's previous one, or else the oldest of a full list.
+        if let Some(index) = existing_index {
             self.changes.remove(index);
+        } else if end - first == MAX_PER_REASON {
+            self.changes.remove(end - 1);
         }
+
         let change = AffectedTransactions {
             contract,
             code,
             message: code.to_string(),
-            transactions: earlier + 1,
+            transactions: earlier_count + 1,
             last_transaction: transaction,
             last_block: block,
         };
@@ -148,8 +160,9 @@ struct Effects<'a> {
 }
 
 impl<'a> Effects<'a> {
-    /// Returns `None` for a failure. `payers` are left out, since their balances depend on the fee.
-    fn of(outcome: &'a ResultAndState, payers: [Address; 2]) -> Option<Self> {
+    /// Returns the effects of a transaction, or `None` if it failed. `fee_accounts` are left out,
+    /// because their balances depend on the fee.
+    fn of(outcome: &'a ResultAndState, fee_accounts: [Address; 2]) -> Option<Self> {
         let mut effects = Self {
             output: outcome.result.output(),
             logs: outcome.result.logs(),
@@ -162,7 +175,7 @@ impl<'a> Effects<'a> {
                 effects.accounts.insert(address, None);
                 continue;
             }
-            if account.is_changed() && !payers.contains(&address) {
+            if account.is_changed() && !fee_accounts.contains(&address) {
                 effects
                     .accounts
                     .insert(address, Some((info.nonce, info.balance, info.code_hash)));
@@ -180,18 +193,20 @@ impl<'a> Effects<'a> {
 pub(super) struct Rehearsal(Env);
 
 impl Rehearsal {
-    /// Returns `None` for an empty block, and where the old rules are those of the new chain.
+    /// Derives the new rules for a block from its old ones. Returns `None` for an empty block, and
+    /// if the old rules are already those of the new chain.
     pub(super) fn of(old: &Env, block: &FullBlock) -> Option<Self> {
         if old.cfg.spec >= SpecId::PRAGUE || block.transactions.is_empty() {
             return None;
         }
+
         let mut new = old.clone();
         new.cfg.set_spec_and_mainnet_gas_params(SpecId::PRAGUE);
-        let most = usize::try_from(*MAX_CODE_BYTES_RANGE.end()).unwrap_or(usize::MAX);
+        let max_code_bytes = usize::try_from(*MAX_CODE_BYTES_RANGE.end()).unwrap_or(usize::MAX);
         new.cfg.limit_contract_code_size = old
             .cfg
             .limit_contract_code_size
-            .map(|bytes| bytes.min(most));
+            .map(|bytes| bytes.min(max_code_bytes));
         new.cfg.limit_contract_initcode_size = None;
         if old.cfg.spec < SpecId::MERGE {
             new.block.prevrandao = Some(keccak256(block.hash));
@@ -199,46 +214,55 @@ impl Rehearsal {
         Some(Self(new))
     }
 
-    /// Returns contract and cause if a transaction does not end as it did in `old`.
-    pub(super) fn change(
+    /// Runs a transaction under the new rules. If it does not end as it did in `old`, returns the
+    /// contract and the cause that are the most likely to blame.
+    pub(super) fn find_difference(
         &self,
         world: &mut World<'_, '_>,
         tx: &TxEnv,
         old: &ResultAndState,
     ) -> Result<Option<(Address, Cause)>, DiskFault> {
-        let payers = [tx.caller, self.0.block.beneficiary];
-        let expected = Effects::of(old, payers);
-        let is_same = |new: &Result<ResultAndState, _>| {
-            new.as_ref().ok().and_then(|new| Effects::of(new, payers)) == expected
+        let fee_accounts = [tx.caller, self.0.block.beneficiary];
+        let expected = Effects::of(old, fee_accounts);
+        let ends_as_before = |new: &Result<ResultAndState, _>| {
+            new.as_ref()
+                .ok()
+                .and_then(|new| Effects::of(new, fee_accounts))
+                == expected
         };
+
         let new = unless_disk_failed(self.0.run(world, tx))?;
-        if is_same(&new) {
+        if ends_as_before(&new) {
             return Ok(None);
         }
-        // Free gas, or the sender might not afford the larger limit.
-        let mut free = self.0.clone();
-        free.block.basefee = 0;
-        let ample = TxEnv {
+
+        // Run it again with ample gas, to see whether only its gas limit is at fault. Make the gas
+        // free, or the sender might not afford the larger limit.
+        let mut free_gas_env = self.0.clone();
+        free_gas_env.block.basefee = 0;
+        let ample_gas_tx = TxEnv {
             gas_limit: tx.gas_limit.saturating_mul(AMPLE_GAS_FACTOR),
             gas_price: 0,
             gas_priority_fee: tx.gas_priority_fee.map(|_| 0),
             ..tx.clone()
         };
-        let (outcome, clues) = free.inspect(world, ample);
+        let (outcome, clues) = free_gas_env.inspect(world, ample_gas_tx);
         let with_ample_gas = unless_disk_failed(outcome)?;
+
         let target = tx
             .kind
             .to()
             .copied()
             .unwrap_or_else(|| tx.caller.create(tx.nonce));
-        if is_same(&with_ample_gas) {
-            return Ok(Some(match new {
-                Err(Some(InvalidTransaction::GasFloorMoreThanGasLimit { .. })) => {
-                    (target, Cause::CallData)
-                }
-                _ => (target, Cause::GasLimit),
-            }));
+        if ends_as_before(&with_ample_gas) {
+            let cause = match new {
+                Err(Some(InvalidTransaction::GasFloorMoreThanGasLimit { .. })) => Cause::CallData,
+                _ => Cause::GasLimit,
+            };
+            return Ok(Some((target, cause)));
         }
+
+        // More gas does not help. Look for a contract that only the old rules destroy.
         let survives = |address: &Address| {
             let account = with_ample_gas
                 .as_ref()
@@ -246,14 +270,15 @@ impl Rehearsal {
                 .and_then(|new| new.state.get(address));
             account.is_some_and(|account| !account.is_selfdestructed())
         };
-        let destroyed = old
+        let survivor = old
             .state
             .iter()
-            .filter(|(_, account)| account.is_selfdestructed());
-        let survivor = destroyed
+            .filter(|(_, account)| account.is_selfdestructed())
             .map(|(address, _)| *address)
             .filter(survives)
             .min();
+
+        // Report the most harmful cause for which there is evidence.
         let suspects = [
             (clues.failed_on_stipend, Cause::Stipend),
             (clues.ran_out_of_gas, Cause::FixedGas),
@@ -267,7 +292,8 @@ impl Rehearsal {
     }
 }
 
-/// Separates a failure of the disk from a refusal of the transaction, whose reason it returns if revm names one.
+/// Separates a disk failure (the outer error) from a refusal of the transaction (the inner error,
+/// with the reason if revm names one).
 fn unless_disk_failed(
     outcome: Outcome,
 ) -> Result<Result<ResultAndState, Option<InvalidTransaction>>, DiskFault> {

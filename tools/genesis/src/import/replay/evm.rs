@@ -1,4 +1,4 @@
-//! revm on the state of the replay. Nothing here changes that state.
+//! Runs revm on the state of the replay. Nothing here changes that state.
 
 use std::collections::VecDeque;
 
@@ -27,10 +27,10 @@ use super::{block::FullBlock, rules::BlockRules, state::ReplayState};
 
 /// The gas that Solidity's `transfer` and `send` give the recipient.
 const STIPEND: u64 = 2_300;
-/// Excess blob gas up to which its price fits into 128 bits.
+/// The excess blob gas up to which the blob gas price fits into 128 bits.
 const MAX_EXCESS_BLOB_GAS: u64 = 1 << 28;
 
-/// The file of the state failed.
+/// An error of the file that holds the replay's state.
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
 pub(super) struct DiskFault(#[from] StorageError);
@@ -42,10 +42,9 @@ pub(super) type Outcome = Result<ResultAndState, EVMError<DiskFault>>;
 /// What a transaction can read.
 pub(super) struct World<'a, 'b> {
     pub(super) state: &'a mut ReplayState<'b>,
-    /// Height of the block's parent.
-    pub(super) parent: u64,
-    /// From that of the parent backwards.
-    pub(super) hashes: &'a VecDeque<B256>,
+    pub(super) parent_height: u64,
+    /// The hashes of the latest blocks, from the parent backwards.
+    pub(super) recent_hashes: &'a VecDeque<B256>,
 }
 
 impl Database for World<'_, '_> {
@@ -65,10 +64,10 @@ impl Database for World<'_, '_> {
 
     fn block_hash(&mut self, number: u64) -> Result<B256, DiskFault> {
         let depth = self
-            .parent
+            .parent_height
             .checked_sub(number)
             .and_then(|depth| usize::try_from(depth).ok());
-        let hash = depth.and_then(|depth| self.hashes.get(depth));
+        let hash = depth.and_then(|depth| self.recent_hashes.get(depth));
         Ok(hash.copied().unwrap_or_default())
     }
 }
@@ -84,13 +83,17 @@ impl Env {
     pub(super) fn new(chain_id: u64, rules: &BlockRules, block: &FullBlock) -> Self {
         let mut cfg = CfgEnv::new_with_spec(rules.spec).with_chain_id(chain_id);
         cfg.limit_contract_code_size = Some(rules.max_code_bytes);
-        // Besu keeps this limit whatever its `contractSizeLimit`; revm would derive it from that.
+        // Besu keeps the initcode limit whatever its `contractSizeLimit` is, whereas revm would
+        // derive it from the code size limit.
         cfg.limit_contract_initcode_size = Some(MAX_INITCODE_SIZE);
-        // The old chain has accepted these transactions.
+
+        // Turn off checks of validity: the old chain has already accepted these transactions.
         cfg.tx_chain_id_check = false;
         cfg.tx_gas_limit_cap = Some(u64::MAX);
-        (cfg.disable_eip3607, cfg.disable_block_gas_limit) = (true, true);
-        let excess = block.excess_blob_gas.unwrap_or_default().to::<u64>();
+        cfg.disable_eip3607 = true;
+        cfg.disable_block_gas_limit = true;
+
+        let excess_blob_gas = block.excess_blob_gas.unwrap_or_default().to::<u64>();
         let block = BlockEnv {
             number: U256::from(block.number()),
             beneficiary: rules.coinbase,
@@ -104,7 +107,7 @@ impl Env {
             difficulty: block.difficulty,
             prevrandao: Some(block.mix_hash.unwrap_or_default()),
             blob_excess_gas_and_price: Some(BlobExcessGasAndPrice::new(
-                excess.min(MAX_EXCESS_BLOB_GAS),
+                excess_blob_gas.min(MAX_EXCESS_BLOB_GAS),
                 BLOB_BASE_FEE_UPDATE_FRACTION_PRAGUE,
             )),
             ..BlockEnv::default()
@@ -127,7 +130,7 @@ impl Env {
         self.evm(world).transact(tx.clone())
     }
 
-    /// As [`Self::run`], but slower.
+    /// Runs a transaction like [`Self::run`], and also collects [`Clues`], which is slower.
     pub(super) fn inspect(&self, world: &mut World<'_, '_>, tx: TxEnv) -> (Outcome, Clues) {
         let mut evm = self.evm(world);
         (evm.inspect_tx(tx), evm.inspector)
@@ -143,7 +146,8 @@ impl Env {
     }
 }
 
-/// The first contract that did each of the things which new rules affect.
+/// Evidence of why a transaction ends differently: for each behaviour that the new rules affect,
+/// the first contract that showed it.
 #[derive(Default)]
 pub(super) struct Clues {
     pub(super) failed_on_stipend: Option<Address>,
@@ -161,13 +165,17 @@ impl<C> Inspector<C> for Clues {
 
     fn call_end(&mut self, _: &mut C, call: &CallInputs, outcome: &mut CallOutcome) {
         use InstructionResult::{MemoryOOG, OutOfGas, PrecompileOOG, ReentrancySentryOOG};
+
         let result = outcome.result.result;
-        if !result.is_ok() && call.scheme == CallScheme::Call && call.gas_limit <= STIPEND {
-            self.failed_on_stipend.get_or_insert(call.target_address);
-        } else if matches!(
+        let has_only_stipend = call.scheme == CallScheme::Call && call.gas_limit <= STIPEND;
+        let is_out_of_gas = matches!(
             result,
             OutOfGas | MemoryOOG | PrecompileOOG | ReentrancySentryOOG
-        ) {
+        );
+
+        if !result.is_ok() && has_only_stipend {
+            self.failed_on_stipend.get_or_insert(call.target_address);
+        } else if is_out_of_gas {
             self.ran_out_of_gas.get_or_insert(call.target_address);
         }
     }

@@ -34,9 +34,9 @@ pub(super) struct Position {
     pub(super) height: u64,
     /// The last block with a transaction.
     pub(super) last_busy_height: u64,
-    /// From that of the last block backwards.
+    /// The hashes that `BLOCKHASH` can read, from the last executed block backwards.
     hashes: VecDeque<B256>,
-    /// The fork of the last block.
+    /// The `SpecId` of the last executed block.
     fork: u8,
     pub(super) first_transaction: Option<B256>,
     pub(super) comparison: Comparison,
@@ -90,7 +90,9 @@ impl Executor {
         state: &mut ReplayState<'_>,
         block: &FullBlock,
     ) -> anyhow::Result<()> {
-        let (position, rules) = (&mut self.position, self.rules.at(block));
+        let position = &mut self.position;
+        let rules = self.rules.at(block);
+
         match position.hash() {
             Some(parent) => ensure!(
                 parent == block.parent_hash,
@@ -98,16 +100,20 @@ impl Executor {
             ),
             None => position.hashes.push_front(block.parent_hash),
         }
-        // What differs under an earlier fork has already changed on the old chain.
+
+        // Restart the comparison at each fork. Whatever differs from the rules of an earlier fork
+        // has already changed on the old chain.
         if position.fork != u8::from(rules.spec) {
-            (position.fork, position.comparison) = (rules.spec.into(), Comparison::default());
+            position.fork = rules.spec.into();
+            position.comparison = Comparison::default();
         }
+
         let env = Env::new(self.chain_id, &rules, block);
         let mut run = BlockRun {
             world: World {
                 state,
-                parent: position.height,
-                hashes: &position.hashes,
+                parent_height: position.height,
+                recent_hashes: &position.hashes,
             },
             rehearsal: Rehearsal::of(&env, block),
             env,
@@ -115,22 +121,26 @@ impl Executor {
             block,
         };
         run.begin()?;
-        let mut found = 0_u64;
+
+        let mut gas_used = 0_u64;
         for transaction in &block.transactions {
-            found = found.saturating_add(run.transact(transaction, &mut position.comparison)?);
+            let transaction_gas = run.transact(transaction, &mut position.comparison)?;
+            gas_used = gas_used.saturating_add(transaction_gas);
             position.first_transaction.get_or_insert(transaction.hash);
             position.last_busy_height = block.number();
         }
-        let stated = block.gas_used.to();
+
+        let header_gas_used: u64 = block.gas_used.to();
         ensure!(
-            found == stated,
+            gas_used == header_gas_used,
             ReplayFault::GasUsed {
                 block: block.number(),
-                stated,
-                found
+                stated: header_gas_used,
+                found: gas_used
             }
         );
         run.end()?;
+
         position.height = block.number();
         position.hashes.push_front(block.hash);
         position.hashes.truncate(BLOCKHASH_WINDOW as usize);
@@ -148,6 +158,7 @@ struct BlockRun<'a, 'b> {
 }
 
 impl BlockRun<'_, '_> {
+    /// Makes the system calls that come before the transactions (EIP-4788 and EIP-2935).
     fn begin(&mut self) -> anyhow::Result<()> {
         if let Some(root) = self.block.parent_beacon_block_root {
             self.system_call(SpecId::CANCUN, BEACON_ROOTS_ADDRESS, root.into())?;
@@ -159,6 +170,7 @@ impl BlockRun<'_, '_> {
         )
     }
 
+    /// Calls a system contract, if the fork `since` is active and the contract exists.
     fn system_call(&mut self, since: SpecId, contract: Address, data: Bytes) -> anyhow::Result<()> {
         if self.rules.spec >= since && self.world.state.account(contract)?.is_some() {
             let changes = self.env.system_call(&mut self.world, contract, data)?.state;
@@ -167,18 +179,21 @@ impl BlockRun<'_, '_> {
         Ok(())
     }
 
-    /// Returns the gas that the transaction used.
+    /// Executes a transaction, adds it to `comparison`, and returns the gas that it used.
     fn transact(
         &mut self,
         transaction: &OldTransaction,
         comparison: &mut Comparison,
     ) -> anyhow::Result<u64> {
         let tx = transaction.env();
-        // Its code runs on a private state, and its gas is not in the header.
+
+        // A private transaction of GoQuorum only advances the sender's nonce. Its code runs on a
+        // private state, and the header does not count its gas.
         if self.rules.has_privacy && transaction.has_private_mark() {
             self.set_sender(&tx, tx.nonce.saturating_add(1), U256::ZERO)?;
             return Ok(0);
         }
+
         self.set_sender(&tx, tx.nonce, tx.max_balance_spending().unwrap_or_default())?;
         let old = match self.env.run(&mut self.world, &tx) {
             Err(EVMError::Database(error)) => return Err(error.into()),
@@ -188,11 +203,15 @@ impl BlockRun<'_, '_> {
                 why: error.to_string(),
             })?,
         };
+
+        // Try the new rules before the changes are applied, so that both runs see the same state.
         if let Some(rehearsal) = &self.rehearsal {
-            let change = rehearsal.change(&mut self.world, &tx, &old)?;
+            let change = rehearsal.find_difference(&mut self.world, &tx, &old)?;
             comparison.add(change, self.block.number(), transaction.hash);
         }
         self.world.state.apply(&old.state)?;
+
+        // revm pays the fee to the coinbase. Move it if the old chain paid another account.
         let gas = old.result.tx_gas_used();
         if self.rules.payee != self.rules.coinbase {
             let fee = U256::from(gas) * U256::from(tx.gas_price);
@@ -204,11 +223,13 @@ impl BlockRun<'_, '_> {
         Ok(gas)
     }
 
-    /// Gives the sender this nonce, and at least this balance: a reward that the replay missed must not stop it.
+    /// Gives the sender this nonce, and at least this balance. Otherwise a reward that the replay
+    /// missed could leave the sender unable to pay, and stop the replay.
     fn set_sender(&mut self, tx: &TxEnv, nonce: u64, balance: U256) -> anyhow::Result<()> {
         let mut sender = self.world.state.account(tx.caller)?.unwrap_or_default();
         if sender.nonce != nonce || sender.balance < balance {
-            (sender.nonce, sender.balance) = (nonce, sender.balance.max(balance));
+            sender.nonce = nonce;
+            sender.balance = sender.balance.max(balance);
             self.world.state.set_account(tx.caller, &sender)?;
         }
         Ok(())
@@ -221,23 +242,28 @@ impl BlockRun<'_, '_> {
             .pay(address, |balance| balance.saturating_add(wei))?)
     }
 
+    /// Pays rewards and withdrawals, and makes the system calls that come after the transactions.
     fn end(&mut self) -> anyhow::Result<()> {
-        let (block, reward) = (self.block, self.rules.reward);
+        let block = self.block;
+        let reward = self.rules.reward;
+
+        // An uncle earns an eighth of the reward less for each block of its age, and the block that
+        // includes it earns an extra 1/32.
         for &(height, miner) in &block.uncle_miners {
             let eighths = height.saturating_add(8).saturating_sub(block.number());
-            self.credit(
-                miner,
-                reward.saturating_mul(U256::from(eighths)) / U256::from(8),
-            )?;
+            let uncle_reward = reward.saturating_mul(U256::from(eighths)) / U256::from(8);
+            self.credit(miner, uncle_reward)?;
             self.credit(self.rules.payee, reward / U256::from(32))?;
         }
         self.credit(self.rules.payee, reward)?;
+
         for withdrawal in block.withdrawals.iter().flatten() {
             self.credit(
                 withdrawal.address,
                 withdrawal.amount.saturating_mul(U256::from(GWEI_TO_WEI)),
             )?;
         }
+
         for queue in [
             WITHDRAWAL_REQUEST_PREDEPLOY_ADDRESS,
             CONSOLIDATION_REQUEST_PREDEPLOY_ADDRESS,

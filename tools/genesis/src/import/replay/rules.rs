@@ -8,7 +8,8 @@
 //! | Clique | signer of the seal | the same | none |
 //! | Ethash, Raft | `miner` | the same | 5, 3 or 2 ether, by the fork |
 //!
-//! Not implemented: Constantinople without Petersburg (EIP-1283), the DAO fork, and Besu's `evmStackSize`.
+//! Not implemented: Constantinople without Petersburg (EIP-1283), the DAO fork, and Besu's
+//! `evmStackSize`.
 
 use alloy_primitives::{Address, U256};
 use revm::primitives::{eip170::MAX_CODE_SIZE, hardfork::SpecId};
@@ -20,7 +21,7 @@ use crate::import::{
     translate::Client,
 };
 
-/// Forks that change execution. As in Besu, the latest one that is active implies all earlier ones.
+/// Forks that change execution. As in Besu, the latest active fork implies all earlier ones.
 const FORKS: [(&str, SpecId); 15] = [
     ("homesteadblock", SpecId::HOMESTEAD),
     ("eip150block", SpecId::TANGERINE),
@@ -54,7 +55,8 @@ enum Engine {
     Raft,
 }
 
-/// The values of a setting, each with the height or the time from which it applies. The last one that is reached counts.
+/// The values of a setting, each with the height or the time from which it applies. For a block,
+/// the last value that it has reached is in force.
 struct Schedule<T>(Vec<(Start, T)>);
 
 /// The block from which a value applies.
@@ -70,11 +72,14 @@ impl<T: Copy> Schedule<T> {
             Start::Height(height) => block.number() >= height,
             Start::Time(time) => block.timestamp.to::<u64>() >= time,
         };
-        let mut newest_first = self.0.iter().rev();
-        newest_first.find_map(|(from, value)| is_reached(*from).then_some(*value))
+        self.0
+            .iter()
+            .rev()
+            .find_map(|(from, value)| is_reached(*from).then_some(*value))
     }
 }
 
+/// The execution rules of the old chain, with all their changes over time.
 pub(super) struct Rules {
     client: Client,
     engine: Engine,
@@ -92,103 +97,118 @@ pub(super) struct BlockRules {
     pub(super) spec: SpecId,
     pub(super) max_code_bytes: usize,
     pub(super) coinbase: Address,
-    /// Gets the fees and the reward.
+    /// The account that receives the fees and the reward.
     pub(super) payee: Address,
     pub(super) reward: U256,
     pub(super) has_privacy: bool,
 }
 
 impl Rules {
+    /// Reads the rules from the fields of the old genesis.
     pub(super) fn of(fields: &Fields) -> Result<Self, ReplayFault> {
         let client = Client::of(fields);
         if !matches!(client, Client::Besu | Client::GoQuorum | Client::Geth) {
             return Err(ReplayFault::Client(client));
         }
-        let is_quorum = client == Client::GoQuorum;
-        let bft = [
+
+        let is_goquorum = client == Client::GoQuorum;
+        let bft_keys = [
             ".config.qbft",
             ".config.ibft2",
             ".config.ibft",
             ".config.istanbul",
             ".config.transitions.algorithm",
         ];
-        let engine = match () {
-            () if fields.has(&[".config.clique"]) => Engine::Clique,
-            () if fields.has(&bft) => Engine::Bft,
-            () if is_quorum && !fields.has(&[".config.ethash"]) => Engine::Raft,
-            () => Engine::Ethash,
+        let engine = if fields.has(&[".config.clique"]) {
+            Engine::Clique
+        } else if fields.has(&bft_keys) {
+            Engine::Bft
+        } else if is_goquorum && !fields.has(&[".config.ethash"]) {
+            Engine::Raft
+        } else {
+            Engine::Ethash
         };
-        let number = |name: &str| {
+
+        let config_number = |name: &str| {
             let field = fields
                 .iter()
                 .find(|field| field.key.strip_prefix(".config.") == Some(name));
             field?.number().ok()
         };
         let forks = |names: &[(&str, SpecId)]| {
-            let is_known = |spec: SpecId| match client {
-                // It is geth 1.10.3, and ignores later forks.
+            let is_implemented = |spec: SpecId| match client {
+                // GoQuorum is based on geth 1.10.3, and ignores later forks.
                 Client::GoQuorum => spec <= SpecId::BERLIN,
-                // Its `mergeNetsplitBlock` only separates peers.
+                // In geth, `mergeNetsplitBlock` only separates peers.
                 Client::Geth => spec != SpecId::MERGE,
                 _ => true,
             };
-            let known = names.iter().filter(|(_, spec)| is_known(*spec));
-            known
-                .filter_map(|(name, spec)| Some((number(name)?, *spec)))
+            names
+                .iter()
+                .filter(|(_, spec)| is_implemented(*spec))
+                .filter_map(|(name, spec)| Some((config_number(name)?, *spec)))
                 .collect()
         };
-        // A chain of Besu that moves from IBFT to QBFT has the settings of both.
-        let qbft_start = number("qbft.startblock").unwrap_or(0);
+
+        // A Besu chain that moves from IBFT to QBFT has the settings of both. Those of QBFT apply
+        // only from its start block.
+        let qbft_start = config_number("qbft.startblock").unwrap_or(0);
         let first_time = first_fork_time(fields);
-        let named = |names: &[&str]| {
+        // Returns the settings with one of these names, in the order in which they take effect.
+        let settings_named = |names: &[&str]| {
             let start = |field: &Field| match field.key.as_str() {
-                ".config.maxcodesize" => number("maxcodesizechangeblock").unwrap_or(0),
+                ".config.maxcodesize" => config_number("maxcodesizechangeblock").unwrap_or(0),
                 key if key.contains(".qbft.") => field.from_block.max(qbft_start),
                 _ => field.from_block,
             };
-            let all = names
+            let matching = names
                 .iter()
                 .flat_map(|name| fields.iter().filter(move |field| field.is(name)));
-            let mut all = Vec::from_iter(all.map(|field| (start(field), field)));
-            all.sort_by_key(|(from, field)| (*from, field.key.contains(".transitions.")));
-            all.into_iter().map(move |(from, field)| {
+            let mut settings = Vec::from_iter(matching.map(|field| (start(field), field)));
+
+            // With the same start, a transition overrides a plain setting.
+            settings.sort_by_key(|(from, field)| (*from, field.key.contains(".transitions.")));
+            settings.into_iter().map(move |(from, field)| {
                 let is_time = from >= EARLIEST_TIMESTAMP || follows_fork_by_time(field, first_time);
                 let start = if is_time { Start::Time } else { Start::Height };
                 (start(from), field)
             })
         };
+
         let code_bytes = |(from, field): (Start, &Field)| {
             let size = usize::try_from(field.number().ok()?)
                 .ok()
                 .filter(|size| *size > 0)?;
-            // GoQuorum counts KiB.
-            Some((
-                from,
-                if is_quorum {
-                    size.saturating_mul(1 << 10).max(MAX_CODE_SIZE)
-                } else {
-                    size
-                },
-            ))
+            // GoQuorum states the size in KiB.
+            let bytes = if is_goquorum {
+                size.saturating_mul(1 << 10).max(MAX_CODE_SIZE)
+            } else {
+                size
+            };
+            Some((from, bytes))
         };
-        let sizes =
-            named(&["maxcodesize", "maxcodesizeconfig.size"]).chain(named(&["contractsizelimit"]));
-        let rewards =
-            named(&["blockreward"]).filter_map(|(from, field)| Some((from, field.amount().ok()?)));
-        let beneficiaries = named(&["miningbeneficiary", "beneficiarymode"]).filter_map(
-            |(from, field)| match field.is("beneficiarymode") {
-                true => field
-                    .value
-                    .as_str()?
-                    .to_lowercase()
-                    .starts_with("validator")
-                    .then_some((from, None)),
-                // Besu pays the zero address too. GoQuorum takes it for none.
-                false if client == Client::Besu => Some((from, field.any_address().ok()?)),
-                false => Some((from, field.address().ok()?)),
-            },
-        );
-        let is_switched_off =
+        let sizes = settings_named(&["maxcodesize", "maxcodesizeconfig.size"])
+            .chain(settings_named(&["contractsizelimit"]));
+
+        let rewards = settings_named(&["blockreward"])
+            .filter_map(|(from, field)| Some((from, field.amount().ok()?)));
+
+        // A beneficiary of `None` means that the block's author is paid.
+        let beneficiary = |(from, field): (Start, &Field)| {
+            if field.is("beneficiarymode") {
+                let mode = field.value.as_str()?.to_lowercase();
+                mode.starts_with("validator").then_some((from, None))
+            } else if client == Client::Besu {
+                // Besu pays the zero address too, whereas GoQuorum reads it as no beneficiary.
+                Some((from, field.any_address().ok()?))
+            } else {
+                Some((from, field.address().ok()?))
+            }
+        };
+        let beneficiaries =
+            settings_named(&["miningbeneficiary", "beneficiarymode"]).filter_map(beneficiary);
+
+        let disables_privacy =
             |field: &Field| field.is("config.isquorum") && matches!(field.switch(), Ok(false));
         Ok(Self {
             client,
@@ -198,7 +218,7 @@ impl Rules {
             max_code_bytes: Schedule(sizes.filter_map(code_bytes).collect()),
             reward: Schedule(rewards.collect()),
             beneficiary: Schedule(beneficiaries.collect()),
-            has_privacy: is_quorum && !fields.iter().any(is_switched_off),
+            has_privacy: is_goquorum && !fields.iter().any(disables_privacy),
         })
     }
 
@@ -207,17 +227,28 @@ impl Rules {
         matches!(self.engine, Engine::Bft | Engine::Raft)
     }
 
+    /// Returns the rules that apply to `block`.
     pub(super) fn at(&self, block: &FullBlock) -> BlockRules {
         let spec = self.spec(block);
-        // Recovery would cost more than all the rest of an empty block, which pays nobody under these engines.
-        let is_busy = !block.transactions.is_empty();
+
+        // Do not recover the signer of an empty block. That would cost more than all the rest of
+        // its replay, and under these engines an empty block pays nobody.
+        let has_transactions = !block.transactions.is_empty();
         let signer = match self.engine {
-            Engine::Clique if is_busy => block.clique_signer(),
-            Engine::Bft if is_busy && self.client == Client::GoQuorum => block.ibft_proposer(),
+            Engine::Clique if has_transactions => block.clique_signer(),
+            Engine::Bft if has_transactions && self.client == Client::GoQuorum => {
+                block.ibft_proposer()
+            }
             _ => None,
         };
         let author = signer.unwrap_or(block.miner);
         let payee = self.beneficiary.at(block).flatten().unwrap_or(author);
+        let coinbase = if self.client == Client::Besu {
+            payee
+        } else {
+            author
+        };
+
         let reward = match self.engine {
             Engine::Bft if signer.is_none() => self.reward.at(block).unwrap_or_default(),
             Engine::Ethash | Engine::Raft if spec < SpecId::BYZANTIUM => U256::from(5 * ETHER),
@@ -225,18 +256,16 @@ impl Rules {
             Engine::Ethash | Engine::Raft if spec < SpecId::MERGE => U256::from(2 * ETHER),
             _ => U256::ZERO,
         };
-        let default_code_bytes = match spec >= SpecId::SPURIOUS_DRAGON {
-            true => MAX_CODE_SIZE,
-            false => usize::MAX,
+        let default_code_bytes = if spec >= SpecId::SPURIOUS_DRAGON {
+            MAX_CODE_SIZE
+        } else {
+            usize::MAX
         };
+
         BlockRules {
             spec,
             max_code_bytes: self.max_code_bytes.at(block).unwrap_or(default_code_bytes),
-            coinbase: if self.client == Client::Besu {
-                payee
-            } else {
-                author
-            },
+            coinbase,
             payee,
             reward,
             has_privacy: self.has_privacy,
@@ -245,13 +274,16 @@ impl Rules {
 
     fn spec(&self, block: &FullBlock) -> SpecId {
         let latest = |forks: &[(u64, SpecId)], now: u64| {
-            let reached = forks.iter().filter(|(from, _)| *from <= now);
-            reached.map(|(_, spec)| *spec).max()
+            forks
+                .iter()
+                .filter(|(from, _)| *from <= now)
+                .map(|(_, spec)| *spec)
+                .max()
         };
         let spec = latest(&self.forks, block.number())
             .max(latest(&self.forks_by_time, block.timestamp.to()));
         match spec.unwrap_or(SpecId::FRONTIER) {
-            // No setting has the height of the merge.
+            // No setting gives the height of the merge, but blocks after it have no difficulty.
             SpecId::LONDON if block.difficulty.is_zero() => SpecId::MERGE,
             spec => spec,
         }

@@ -1,5 +1,5 @@
-//! The state of the replay, in a file: flat, without history or tries. It holds only what exists now, so reading its keys does
-//! not take longer on an older chain.
+//! The state of the replay, in a file: flat, without history or tries. It holds only the current
+//! accounts and slots, so reading its keys does not take longer on an older chain.
 
 use std::{collections::HashMap, path::Path};
 
@@ -15,28 +15,33 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::import::accounts::Entry;
 
-/// Pages in memory, also those of the open transaction.
+/// The memory for database pages, including the pages of the open transaction.
 const CACHE_BYTES: usize = 64 << 20;
-/// Analysed code in memory.
+/// The memory for analysed contract code.
 const CODE_CACHE_BYTES: usize = 16 << 20;
-/// The name has the version of the layout, so that another release starts over.
+/// The only table. Its name includes the version of the layout, so that a release with another
+/// layout starts the replay over.
 const TABLE: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("replay 1");
 
-// The first byte of a key.
-/// Then an address: its nonce, balance and code hash. Then also a slot: its value, without leading zeros.
-const STATE: u8 = 0;
-/// Then an address that a block paid. It stays a key even where the replay has its balance wrong.
-const PAYEE: u8 = 1;
-/// Then the hash of the code.
-const CODE: u8 = 2;
-const POSITION: u8 = 3;
+// The first byte of a key is one of these prefixes.
 
-/// The file, with a transaction that is always open.
+/// Followed by an address, it maps to the account's nonce, balance and code hash. Followed by an
+/// address and a slot, it maps to the slot's value without leading zeros.
+const STATE_PREFIX: u8 = 0;
+/// Followed by an address that a block paid. This keeps the address among the keys even if the
+/// replay has its balance wrong.
+const PAYEE_PREFIX: u8 = 1;
+/// Followed by a code hash, it maps to the code.
+const CODE_PREFIX: u8 = 2;
+/// The whole key under which the replay's position is saved.
+const POSITION_KEY: u8 = 3;
+
+/// The replay's file, with a write transaction that is always open.
 pub(super) struct Store {
     /// `None` only after a failed commit.
     transaction: Option<WriteTransaction>,
     database: Database,
-    code: CodeCache,
+    code_cache: CodeCache,
 }
 
 impl Store {
@@ -47,12 +52,12 @@ impl Store {
         Self::of(database.with_context(|| format!("cannot create {}", path.display()))?)
     }
 
-    /// Opens the file at its last commit, and returns what was saved with that.
+    /// Opens the file at its last commit, and returns the position that was saved with that commit.
     pub(super) fn open<P: DeserializeOwned>(path: &Path) -> anyhow::Result<Option<(Self, P)>> {
         let mut store = Self::of(Database::builder().set_cache_size(CACHE_BYTES).open(path)?)?;
         let position = store
             .state()?
-            .get(&[POSITION], |json| serde_json::from_slice(json))?;
+            .get(&[POSITION_KEY], |json| serde_json::from_slice(json))?;
         Ok(position.transpose()?.map(|position| (store, position)))
     }
 
@@ -60,7 +65,7 @@ impl Store {
         Ok(Self {
             transaction: Some(database.begin_write()?),
             database,
-            code: CodeCache::default(),
+            code_cache: CodeCache::default(),
         })
     }
 
@@ -71,14 +76,14 @@ impl Store {
             .context("an earlier commit failed")?;
         Ok(ReplayState {
             table: transaction.open_table(TABLE)?,
-            code: &mut self.code,
+            code_cache: &mut self.code_cache,
         })
     }
 
     /// Makes all changes durable, together with `position`.
     pub(super) fn commit(&mut self, position: &impl Serialize) -> anyhow::Result<()> {
         self.state()?
-            .put(&[POSITION], &serde_json::to_vec(position)?)?;
+            .put(&[POSITION_KEY], &serde_json::to_vec(position)?)?;
         if let Some(transaction) = self.transaction.take() {
             transaction.commit().context("cannot save the replay")?;
         }
@@ -87,24 +92,30 @@ impl Store {
     }
 }
 
-/// Code by its hash. It starts over when it is full.
+/// Analysed code by its hash. The cache is cleared when it is full.
 #[derive(Default)]
 struct CodeCache {
     by_hash: HashMap<B256, Bytecode>,
     bytes: usize,
 }
 
+/// Access to accounts, slots and code within the open transaction of a [`Store`].
 pub(super) struct ReplayState<'a> {
     table: Table<'a, &'static [u8], &'static [u8]>,
-    code: &'a mut CodeCache,
+    code_cache: &'a mut CodeCache,
 }
 
-fn key(kind: u8, name: impl AsRef<[u8]>) -> Vec<u8> {
-    [&[kind], name.as_ref()].concat()
+fn key(prefix: u8, name: impl AsRef<[u8]>) -> Vec<u8> {
+    [&[prefix], name.as_ref()].concat()
 }
 
 fn slot_key(address: Address, slot: U256) -> Vec<u8> {
-    [&[STATE], address.as_slice(), &slot.to_be_bytes::<32>()].concat()
+    [
+        &[STATE_PREFIX],
+        address.as_slice(),
+        &slot.to_be_bytes::<32>(),
+    ]
+    .concat()
 }
 
 impl ReplayState<'_> {
@@ -118,7 +129,7 @@ impl ReplayState<'_> {
 
     /// Returns an account without its code.
     pub(super) fn account(&self, address: Address) -> Result<Option<AccountInfo>, StorageError> {
-        self.get(&key(STATE, address), |record| AccountInfo {
+        self.get(&key(STATE_PREFIX, address), |record| AccountInfo {
             nonce: U256::from_be_slice(&record[..8]).to(),
             balance: U256::from_be_slice(&record[8..40]),
             code_hash: B256::try_from(&record[40..]).unwrap_or(KECCAK_EMPTY),
@@ -137,30 +148,35 @@ impl ReplayState<'_> {
             &info.balance.to_be_bytes::<32>(),
         ]
         .concat();
+
+        // Only an account with code has a code hash in its record. The code is stored once.
         if info.code_hash != KECCAK_EMPTY {
             record.extend_from_slice(info.code_hash.as_slice());
-            let code_key = key(CODE, info.code_hash);
+            let code_key = key(CODE_PREFIX, info.code_hash);
             if let Some(code) = &info.code
                 && self.get(&code_key, |_| ())?.is_none()
             {
                 self.put(&code_key, code.original_byte_slice())?;
             }
         }
-        self.put(&key(STATE, address), &record)
+        self.put(&key(STATE_PREFIX, address), &record)
     }
 
     pub(super) fn code(&mut self, hash: B256) -> Result<Bytecode, StorageError> {
-        if let Some(code) = self.code.by_hash.get(&hash) {
+        if let Some(code) = self.code_cache.by_hash.get(&hash) {
             return Ok(code.clone());
         }
-        let code = self.get(&key(CODE, hash), Bytes::copy_from_slice)?;
+
+        let code = self.get(&key(CODE_PREFIX, hash), Bytes::copy_from_slice)?;
         let code = analysed(code.unwrap_or_default());
-        if self.code.bytes >= CODE_CACHE_BYTES {
-            *self.code = CodeCache::default();
+
+        if self.code_cache.bytes >= CODE_CACHE_BYTES {
+            *self.code_cache = CodeCache::default();
         }
-        // The entry and the analysis count too, or millions of tiny contracts would fit.
-        self.code.bytes += code.len() + 256;
-        self.code.by_hash.insert(hash, code.clone());
+        // Add a fixed cost for the map entry and the analysis. Otherwise the cache could hold
+        // millions of tiny contracts.
+        self.code_cache.bytes += code.len() + 256;
+        self.code_cache.by_hash.insert(hash, code.clone());
         Ok(code)
     }
 
@@ -170,19 +186,21 @@ impl ReplayState<'_> {
     }
 
     fn set_slot(&mut self, address: Address, slot: U256, value: U256) -> Result<(), StorageError> {
-        match value.is_zero() {
-            true => self.table.remove(&slot_key(address, slot)[..]).map(drop),
-            false => self.put(&slot_key(address, slot), &value.to_be_bytes_trimmed_vec()),
+        if value.is_zero() {
+            self.table.remove(&slot_key(address, slot)[..]).map(drop)
+        } else {
+            self.put(&slot_key(address, slot), &value.to_be_bytes_trimmed_vec())
         }
     }
 
     /// Removes an account with its storage.
     fn remove(&mut self, address: Address) -> Result<(), StorageError> {
-        let (first, last) = (key(STATE, address), slot_key(address, U256::MAX));
+        let first = key(STATE_PREFIX, address);
+        let last = slot_key(address, U256::MAX);
         self.table.retain_in(&first[..]..=&last[..], |_, _| false)
     }
 
-    /// Adds a part of the genesis.
+    /// Adds an account or a slot of the genesis.
     pub(super) fn add(&mut self, entry: Entry) -> Result<(), StorageError> {
         match entry {
             Entry::Account(old) => {
@@ -198,15 +216,18 @@ impl ReplayState<'_> {
     /// Applies what a transaction changed.
     pub(super) fn apply(&mut self, changes: &EvmState) -> Result<(), StorageError> {
         for (&address, account) in changes.iter().filter(|(_, account)| account.is_touched()) {
-            // Before EIP-161, revm marks an empty account as created or untouched.
+            // A touched account that is empty is deleted (EIP-161). This needs no check of the
+            // fork: before that EIP, revm marks an empty account as created or untouched.
             let is_gone =
                 account.is_selfdestructed() || (account.is_empty() && !account.is_created());
-            if (is_gone || account.is_created()) && !account.is_loaded_as_not_existing() {
+            let loses_old_state = is_gone || account.is_created();
+            if loses_old_state && !account.is_loaded_as_not_existing() {
                 self.remove(address)?;
             }
             if is_gone {
                 continue;
             }
+
             if account.is_changed() || account.is_created() {
                 self.set_account(address, &account.info)?;
             }
@@ -217,22 +238,24 @@ impl ReplayState<'_> {
         Ok(())
     }
 
-    /// Changes a balance outside of any transaction.
+    /// Changes a balance outside of any transaction, and records the address as a payee.
     pub(super) fn pay(
         &mut self,
         address: Address,
-        balance: impl FnOnce(U256) -> U256,
+        update_balance: impl FnOnce(U256) -> U256,
     ) -> Result<(), StorageError> {
-        if self.get(&key(PAYEE, address), |_| ())?.is_none() {
-            self.put(&key(PAYEE, address), &[])?;
+        if self.get(&key(PAYEE_PREFIX, address), |_| ())?.is_none() {
+            self.put(&key(PAYEE_PREFIX, address), &[])?;
         }
+
         let mut account = self.account(address)?.unwrap_or_default();
-        let (old, new) = (account.balance, balance(account.balance));
-        account.balance = new;
-        match new == old {
-            true => Ok(()),
-            false => self.set_account(address, &account),
+        let new_balance = update_balance(account.balance);
+        if new_balance == account.balance {
+            return Ok(());
         }
+
+        account.balance = new_balance;
+        self.set_account(address, &account)
     }
 
     /// Visits each account, each of its slots, and each payee.
@@ -240,7 +263,7 @@ impl ReplayState<'_> {
         &self,
         mut visit: impl FnMut(Address, Option<B256>) -> Result<(), FileError>,
     ) -> anyhow::Result<()> {
-        for entry in self.table.range(&[STATE][..]..&[CODE][..])? {
+        for entry in self.table.range(&[STATE_PREFIX][..]..&[CODE_PREFIX][..])? {
             let (key, _) = entry?;
             let (address, slot) = key.value()[1..].split_at(Address::len_bytes());
             visit(Address::from_slice(address), B256::try_from(slot).ok())?;
@@ -249,7 +272,8 @@ impl ReplayState<'_> {
     }
 }
 
-/// Before London, code could begin like a delegation (EIP-7702) without being one.
+/// Prepares code for revm. Falls back to legacy code, because before London a contract could begin
+/// like a delegation (EIP-7702) without being one.
 fn analysed(code: Bytes) -> Bytecode {
     Bytecode::new_raw_checked(code.clone()).unwrap_or_else(|_| Bytecode::new_legacy(code))
 }

@@ -137,7 +137,7 @@ fn the_rehearsal_names_contract_and_cause_of_each_changed_outcome() {
 }
 
 #[test]
-fn a_tight_gas_limit_is_told_from_a_broken_contract() {
+fn a_tight_gas_limit_is_distinguished_from_a_broken_contract() {
     let site = site(ISTANBUL_HEAD);
     // A write through the proxy, which used 42,873 gas.
     site.node().recorded[42]["transactions"][0]["gas"] = json!(U64::from(44_000));

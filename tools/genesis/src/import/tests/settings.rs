@@ -37,7 +37,7 @@ fn a_chain_that_lifted_the_gas_cap_stays_on_prague() {
 }
 
 #[test]
-fn a_key_is_unknown_wherever_it_stands() {
+fn an_unknown_setting_is_reported_at_any_depth() {
     let new = of(&with_config(json!({
         "qbft": { "epochlength": 5, "novelty": 1 },
         "transitions": { "qbft": [{ "block": 3, "novelty": 2 }] },

@@ -187,7 +187,7 @@ fn keep_never_removes_the_last_copy_of_a_block() {
 }
 
 #[test]
-fn the_search_of_backups_finds_each_mutant() {
+fn the_retention_simulation_finds_each_mutant() {
     for mutant in [
         Mutant::TimelinesIgnored,
         Mutant::DamageIgnored,

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn a_backup_that_would_go_nowhere_is_refused() {
+fn an_unmounted_directory_or_a_bucket_without_credentials_is_refused() {
     for (url, mounted, has_credentials, is_valid) in [
         ("/backups", None, false, false),
         ("/backups", Some("/other"), false, false),

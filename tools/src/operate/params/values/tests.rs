@@ -25,7 +25,7 @@ fn values_are_read_with_units_and_as_they_are_shown() {
 }
 
 #[test]
-fn a_mistake_is_named() {
+fn an_invalid_assignment_is_rejected_with_its_cause() {
     let typo = format!("fee-recipient={}", DEV_ACCOUNTS[0].replace("266", "267"));
     let table = [
         ("gas-limit", "expected NAME=VALUE"),

@@ -44,7 +44,7 @@ fn creation(v: u64) -> Value {
 }
 
 #[test]
-fn besu() {
+fn besu_block_rules_follow_forks_and_transitions() {
     let besu = rules(json!({
         "constantinopleFixBlock": 5, "LondonBlock": 10, "shanghaiTime": TIME + 20, "contractSizeLimit": 100_000,
         "qbft": { "blockreward": "0x10" },
@@ -109,7 +109,7 @@ fn a_transaction_above_the_cap_of_osaka_is_executed() {
 }
 
 #[test]
-fn goquorum() {
+fn goquorum_block_rules_follow_forks_and_transitions() {
     let qbft = rules(json!({
         "isQuorum": true, "istanbulBlock": 0, "londonBlock": 0,
         "maxCodeSizeConfig": [{ "block": 5, "size": 64 }, { "block": 20, "size": 32 }],
