@@ -1,13 +1,13 @@
-//! Bounds of the configurations. One model, several small worlds: each is explored exhaustively on its own, because a
-//! single world with everything would never end.
+//! The bounded configurations (*worlds*) of the recovery model. Each is explored exhaustively on
+//! its own, because a single world with every fault would be too large to explore.
 
 /// The kind of a second registry with the same authority key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Second {
     /// There is no second registry.
     None,
-    /// Started from a copy of the store made before the newest start, repeatedly until its counter is higher. Every
-    /// member has met the newest start.
+    /// Started from a copy of the store made before the newest start, repeatedly until its start
+    /// counter exceeds that of the first registry. Every member has met the newest start.
     Restored,
     /// Started from a copy of the store as it was at the last start of the first registry.
     Cloned,
@@ -20,72 +20,76 @@ pub enum Second {
 pub struct Bounds {
     /// Name of the configuration in the output.
     pub name: &'static str,
-    /// Members of epoch 0.
+    /// Number of members of epoch 0.
     pub members: usize,
-    /// Nodes that may become members.
+    /// Number of nodes that may become members.
     pub learners: usize,
     /// Rounds of voting in epoch 0; 0 means no voting at all.
     pub rounds: u8,
     /// Rounds of voting in epoch 1, planned or recovered.
     pub rounds_after: u8,
-    /// Different blocks at one height.
+    /// Number of different blocks at one height.
     pub values: u8,
     /// Members append blocks by their certificates; otherwise nobody holds a certificate.
     pub certificates: bool,
     /// Number of recoveries, one after the other.
     pub recoveries: u8,
-    /// Number of ballots of the first recovery; the second one has a single ballot.
+    /// Number of ballots of the first recovery; the second recovery has a single ballot.
     pub ballots: u8,
-    /// Number of wipes and rollbacks.
+    /// Number of wipes and rollbacks of volumes.
     pub accidents: u8,
     /// Staging and signing are separate steps; otherwise a draft is a record at once.
     pub staging: bool,
-    /// Once there is a record, the previous epoch votes no more: another configuration covers members that continue
-    /// to vote.
+    /// Once there is a record, the previous epoch votes no more: another configuration covers
+    /// members that continue to vote.
     pub silent_after: bool,
-    /// One member is byzantine: it precommits everything, and states any lock for which a proof exists, or none.
+    /// One member is byzantine: it precommits everything, and states any lock for which a proof
+    /// exists, or none.
     pub liar: bool,
     /// A new set may hold sealed members whose statements were not used.
     pub unheard_members: bool,
-    /// Block 2 of the first height carries a planned record, whose epoch votes on the second height.
+    /// Block 2 of the first height carries a planned record, whose epoch votes on the second
+    /// height.
     pub planned: bool,
     /// Nodes can be cut off and come back, and the veto applies.
     pub cuts: bool,
-    /// Every member has precommitted block 2, which carries the planned record, and any subset of the record's
-    /// members have appended it: each subset is an initial state.
+    /// Every member has precommitted block 2, which carries the planned record, and any subset of
+    /// the record's members have appended it: each subset is an initial state.
     pub in_flight: bool,
     /// Every member has precommitted block 1, which no recovery may lose.
     pub locked: bool,
-    /// Registries need a lease, which names the newest ballot of the one that acted last.
+    /// Registries need a lease, which names the newest ballot of the registry that acted last.
     pub leased: bool,
-    /// A second registry.
+    /// The kind of the second registry, if there is one.
     pub second: Second,
     /// Number of ballots of the second registry.
     pub second_ballots: u8,
 }
 
 impl Bounds {
-    /// Returns wider bounds, for long runs: two rounds in each epoch that votes at all, two blocks, one more learner
-    /// where the new set matters, and one more accident where there are any.
+    /// Returns wider bounds, for long runs: two rounds in each epoch that votes at all, two blocks,
+    /// one more learner where the new set matters, and one more accident where there are any.
     pub fn large(self) -> Self {
         let rounds_after = match self.rounds_after {
             0 => 0,
             _ => 2,
         };
-        let voting = self.rounds > 0;
+        let has_voting = self.rounds > 0;
+
         Self {
             learners: self.learners + usize::from(self.staging || self.recoveries > 1),
-            rounds: if voting { 2 } else { 0 },
+            rounds: if has_voting { 2 } else { 0 },
             rounds_after,
             certificates: true,
-            values: if voting { 2 } else { 1 },
+            values: if has_voting { 2 } else { 1 },
             accidents: self.accidents + u8::from(self.accidents > 0),
             ..self
         }
     }
 }
 
-const NOTHING: Bounds = Bounds {
+/// The defaults of every world: one recovery of four members, without voting or further faults.
+const BASELINE: Bounds = Bounds {
     name: "",
     members: 4,
     learners: 2,
@@ -109,23 +113,25 @@ const NOTHING: Bounds = Bounds {
     second_ballots: 1,
 };
 
-/// Seal and adoption: two rounds, two blocks, one recovery; members that the survivors do not reach continue to vote
-/// before and after, with crashes and two wiped or rolled back volumes at any moment.
+/// Seal and adoption: two rounds, two blocks, one recovery; members that the survivors do not reach
+/// continue to vote before and after, with crashes and two wiped or rolled back volumes at any
+/// moment.
 pub const SEAL: Bounds = Bounds {
     name: "seal and adopt",
     rounds: 2,
     values: 2,
     accidents: 2,
-    ..NOTHING
+    ..BASELINE
 };
 
-/// Seal and adoption with one byzantine member, under the condition `s + q - n > 1`.
+/// Seal and adoption with one byzantine member, under the condition `s + q - n > 1`: the `s`
+/// survivors share more than one of the `n` members with every quorum of `q`.
 pub const LIAR: Bounds = Bounds {
     name: "one member lies",
     rounds: 2,
     values: 2,
     liar: true,
-    ..NOTHING
+    ..BASELINE
 };
 
 /// Ballots, staging and records: one round, one block or none, two ballots of the first recovery, a
@@ -138,11 +144,11 @@ pub const STAGING: Bounds = Bounds {
     silent_after: true,
     ballots: 2,
     staging: true,
-    ..NOTHING
+    ..BASELINE
 };
 
-/// Two recoveries in a row at one height: two blocks, two rounds in both epochs, and old members that sealed without
-/// a received statement are members of the new epoch.
+/// Two recoveries in a row at one height: two blocks, two rounds in both epochs, and old members
+/// that sealed without a received statement are members of the new epoch.
 pub const EPOCHS: Bounds = Bounds {
     name: "epochs",
     learners: 1,
@@ -152,11 +158,11 @@ pub const EPOCHS: Bounds = Bounds {
     silent_after: true,
     rounds_after: 1,
     unheard_members: true,
-    ..NOTHING
+    ..BASELINE
 };
 
-/// A planned record in flight: two heights, two rounds, two blocks; block 2 of the first height swaps a
-/// member for a learner.
+/// A planned record in flight: two heights, two rounds, two blocks; block 2 of the first height
+/// swaps a member for a learner.
 pub const PLANNED: Bounds = Bounds {
     name: "planned record in flight",
     learners: 1,
@@ -164,7 +170,7 @@ pub const PLANNED: Bounds = Bounds {
     values: 2,
     rounds_after: 1,
     planned: true,
-    ..NOTHING
+    ..BASELINE
 };
 
 /// A registry on an older copy of its store, beside the directives that it sent before.
@@ -172,7 +178,7 @@ pub const RESTORED: Bounds = Bounds {
     name: "restored registry",
     staging: true,
     second: Second::Restored,
-    ..NOTHING
+    ..BASELINE
 };
 
 /// Two registries on two copies of one store.
@@ -182,14 +188,14 @@ pub const CLONED: Bounds = Bounds {
     ..RESTORED
 };
 
-/// The same under a lease: how many members have met a start does not matter.
+/// [`CLONED`] with a lease, so that it does not matter how many members have met a start.
 pub const LEASED: Bounds = Bounds {
     name: "cloned registry, one lease",
     leased: true,
     ..CLONED
 };
 
-/// A take-over of four.
+/// A take-over of a chain with four members.
 pub const TAKE_OVER_OF_4: Bounds = Bounds {
     name: "take-over, n = 4",
     ballots: 2,
@@ -197,7 +203,8 @@ pub const TAKE_OVER_OF_4: Bounds = Bounds {
     ..RESTORED
 };
 
-/// A take-over of five: the smallest set in which a majority is no quorum and may not intersect the fewest survivors.
+/// A take-over of a chain with five members: the smallest set in which a majority is no quorum and
+/// may not intersect the fewest survivors.
 pub const TAKE_OVER_OF_5: Bounds = Bounds {
     name: "take-over, n = 5",
     members: 5,
@@ -213,10 +220,12 @@ pub const TAKE_OVER_TWICE: Bounds = Bounds {
     ..TAKE_OVER_OF_4
 };
 
-/// The authority is replaced during a recovery: the successor takes over, and recovers from a second loss.
+/// The authority is replaced during a recovery: the successor takes over, and recovers from a
+/// second loss.
 ///
-/// An appointment puts the successor's ballots above all others ([`lockout`](crate::lockout)), and voids no draft and no
-/// record. That nodes then drop the replaced registry's directives is one of the orders of events.
+/// An appointment puts the successor's ballots above all others ([`lockout`](crate::lockout)), and
+/// voids no draft and no record. Nodes then drop the replaced registry's directives, which the
+/// model covers as messages that never arrive.
 pub const APPOINTED: Bounds = Bounds {
     name: "appointment, take-over, second loss",
     rounds: 1,
@@ -226,7 +235,8 @@ pub const APPOINTED: Bounds = Bounds {
     ..TAKE_OVER_TWICE
 };
 
-/// A take-over while a planned record is in flight: some members have its block, others have precommitted it.
+/// A take-over while a planned record is in flight: some members have its block, others have
+/// precommitted it.
 pub const TAKE_OVER_PLANNED: Bounds = Bounds {
     name: "take-over, planned record in flight",
     rounds: 1,
@@ -238,10 +248,11 @@ pub const TAKE_OVER_PLANNED: Bounds = Bounds {
     ..TAKE_OVER_OF_4
 };
 
-/// Conditions of a seal: nodes that are cut off and come back, and a registry that reaches only some of them.
+/// Conditions of a seal: nodes that are cut off and come back, and a registry that reaches only
+/// some of them.
 pub const VETO: Bounds = Bounds {
     name: "veto and dry run",
     learners: 1,
     cuts: true,
-    ..NOTHING
+    ..BASELINE
 };

@@ -1,6 +1,12 @@
-//! Three small worlds about the owners' charter: who appoints, an appointment during a recovery, and a registry that wants a fork.
+//! Three small models of the charter, the rules by which a chain's owners appoint a registry and
+//! choose the fault model.
 //!
-//! Not modelled: blocks and locks (see [`Recovery`](crate::Recovery)), and counters (see [`lockout`](crate::lockout)).
+//! * [`appointment`]: who may appoint a registry.
+//! * [`handover`]: an appointment during a recovery.
+//! * [`split`]: a registry that tries to fork the chain.
+//!
+//! Not modelled: blocks and locks (see [`Recovery`](crate::Recovery)), and counters (see
+//! [`lockout`](crate::lockout)).
 
 pub mod appointment;
 pub mod handover;

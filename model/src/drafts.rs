@@ -1,5 +1,8 @@
-//! The drafts that a registry may make from its statements: one for each set of statements that fulfils the
-//! conditions.
+//! The drafts that a registry may make from its statements: one for each set of statements that
+//! fulfils the conditions of a recovery.
+//!
+//! A *statement* is a sealed member's report of its last block and its lock. Sets of nodes are bit
+//! masks.
 
 use crate::{
     bounds::{Bounds, Second},
@@ -29,16 +32,18 @@ impl Recovery {
     }
 
     /// Returns the highest ballot of the first registry, where there is a second one.
-    pub(crate) fn first_ones(&self) -> u8 {
+    pub(crate) fn max_ballot_of_first_registry(&self) -> u8 {
         MAX_BALLOTS as u8 - self.bounds.second_ballots
     }
 
-    /// Returns the registry of a ballot.
+    /// Returns the index of the registry that a ballot belongs to.
     pub(crate) fn owner(&self, ballot: u8) -> usize {
-        usize::from(self.bounds.second != Second::None && ballot > self.first_ones())
+        usize::from(
+            self.bounds.second != Second::None && ballot > self.max_ballot_of_first_registry(),
+        )
     }
 
-    /// Returns the draft of a signed record with this number.
+    /// Returns the ballot and the draft of a signed record with this number.
     pub(crate) fn record(&self, state: &State, number: u8) -> Option<(u8, Draft)> {
         self.records(state)
             .find(|(_, draft)| draft.number == number)
@@ -98,10 +103,22 @@ impl Recovery {
         if registry == 0 || self.bounds.second != Second::Cloned {
             return true;
         }
-        let met = |node: &&Node| node.met() == 2;
-        let members = || state.nodes[..self.bounds.members].iter().filter(met);
-        let foreign = members().any(|node| (1..3).contains(&node.promised()));
-        rules::start_is_enrolled(self.mutant, members().count(), foreign, self.bounds.members)
+
+        // The registry on the cloned store must be enrolled. Ballots 1 and 2 belong to the first
+        // registry, so the clone's store does not know them.
+        let has_met_clone = |node: &&Node| node.met() == 2;
+        let members_met = || {
+            state.nodes[..self.bounds.members]
+                .iter()
+                .filter(has_met_clone)
+        };
+        let has_foreign_ballot = members_met().any(|node| (1..3).contains(&node.promised()));
+        rules::start_is_enrolled(
+            self.mutant,
+            members_met().count(),
+            has_foreign_ballot,
+            self.bounds.members,
+        )
     }
 
     /// Returns every draft that a registry may make under a ballot.
@@ -111,31 +128,37 @@ impl Recovery {
         if epoch >= self.bounds.recoveries || !self.may_recover(state, registry) {
             return Vec::new();
         }
-        let takes_over = registry == 1 && epoch == 0 && self.bounds.second == Second::TakeOver;
-        let usable = |index: usize| {
+
+        let has_usable_statement = |index: usize| {
             let node = state.nodes[index];
-            let member = self.is_member(state, index, epoch) || self.is_planned_member(index);
-            let said = node.said() > epoch || self.is_liar(index);
-            member
-                && said
+            let is_member = self.is_member(state, index, epoch) || self.is_planned_member(index);
+            let has_statement = node.said() > epoch || self.is_liar(index);
+            is_member
+                && has_statement
                 && rules::statement_counts(self.mutant, node.said_stale() == 1)
                 // The second registry has only the answers to its own directives.
                 && (registry == 0 || node.promised() == ballot)
         };
-        let usable = mask((0..self.nodes()).filter(|&index| usable(index)));
-        if usable == 0 {
+        let usable_statements =
+            mask((0..self.nodes()).filter(|&index| has_usable_statement(index)));
+        if usable_statements == 0 {
             return Vec::new();
         }
+
+        // Try every non-empty subset of the statements, because the others may have been lost.
+        let takes_over = registry == 1 && epoch == 0 && self.bounds.second == Second::TakeOver;
         let mut drafts = Vec::new();
-        for used in 1..=usable {
-            if used & !usable != 0 {
+        for used_statements in 1..=usable_statements {
+            if used_statements & !usable_statements != 0 {
                 continue;
             }
-            let found = match takes_over {
-                true => self.taken_over(state, ballot, used),
-                false => self.with_lies(state, ballot, epoch, used),
+
+            let candidates = if takes_over {
+                self.drafts_of_take_over(state, ballot, used_statements)
+            } else {
+                self.drafts_with_lies(state, ballot, epoch, used_statements)
             };
-            for drafted in found {
+            for drafted in candidates {
                 if !drafts.contains(&drafted) {
                     drafts.push(drafted);
                 }
@@ -144,42 +167,64 @@ impl Recovery {
         drafts
     }
 
-    /// Returns the results of one set of statements, for everything that a byzantine member in it may state: no lock,
-    /// or a lock with a proof, which takes a quorum of prevotes.
-    fn with_lies(&self, state: &State, ballot: u8, epoch: u8, used: u8) -> Vec<Drafted> {
-        let mut drafts = self.handed_over(state, ballot, epoch, used);
-        if self.bounds.liar && used & 1 == 1 {
+    /// Returns the drafts that follow from one set of statements, for everything that a byzantine
+    /// member in it may state: no lock, or a lock with a proof, which takes a quorum of prevotes.
+    fn drafts_with_lies(
+        &self,
+        state: &State,
+        ballot: u8,
+        epoch: u8,
+        used_statements: u8,
+    ) -> Vec<Drafted> {
+        let mut drafts = self.drafts_from_statements(state, ballot, epoch, used_statements);
+
+        let uses_liars_statement = self.bounds.liar && used_statements & 1 == 1;
+        if uses_liars_statement {
             for (round, value) in (0..).zip(state.polka[0]).filter(|(_, value)| *value > 0) {
-                let mut lied = state.clone();
-                lied.nodes[0].state_lock(Some(Lock {
+                let mut state_with_lie = state.clone();
+                state_with_lie.nodes[0].state_lock(Some(Lock {
                     epoch: 0,
                     round,
                     value,
                 }));
-                drafts.extend(self.handed_over(&lied, ballot, epoch, used));
+                drafts.extend(self.drafts_from_statements(
+                    &state_with_lie,
+                    ballot,
+                    epoch,
+                    used_statements,
+                ));
             }
         }
         drafts
     }
 
-    /// Returns the results of one set of statements.
-    fn handed_over(&self, state: &State, ballot: u8, epoch: u8, used: u8) -> Vec<Drafted> {
+    /// Returns the drafts that follow from one set of statements, one for each possible new set.
+    /// Returns none if too few members have sealed.
+    fn drafts_from_statements(
+        &self,
+        state: &State,
+        ballot: u8,
+        epoch: u8,
+        used_statements: u8,
+    ) -> Vec<Drafted> {
         let n = self.bounds.members;
-        let holds = |epoch: u8| {
-            let sealed = members(used).filter(|&index| {
-                let said = state.nodes[index].said() > epoch || self.is_liar(index);
-                self.is_member(state, index, epoch) && said
+        let has_enough_survivors = |epoch: u8| {
+            let sealed = members(used_statements).filter(|&index| {
+                let has_statement = state.nodes[index].said() > epoch || self.is_liar(index);
+                self.is_member(state, index, epoch) && has_statement
             });
             let liars = usize::from(self.bounds.liar);
             rules::condition_holds(self.mutant, sealed.count(), n, liars)
         };
-        let stated = || members(used).map(|index| state.nodes[index]);
-        let lock = |epoch: u8| {
-            let locks = stated().filter_map(Node::stated_lock);
+        let survivors = || members(used_statements).map(|index| state.nodes[index]);
+        let adopted_block = |epoch: u8| {
+            let locks = survivors().filter_map(Node::stated_lock);
             rules::adopted(self.mutant, epoch, locks).unwrap_or(0)
         };
-        let final_first = stated().map(Node::said_first).max().unwrap_or(0);
-        let final_second = stated().map(Node::said_second).max().unwrap_or(0);
+
+        // Start from the final blocks that the statements report at the two heights (0 for none).
+        let final_first = survivors().map(Node::said_first).max().unwrap_or(0);
+        let final_second = survivors().map(Node::said_second).max().unwrap_or(0);
         let mut draft = Draft {
             number: epoch + 1,
             succeeds: epoch,
@@ -191,132 +236,154 @@ impl Recovery {
         if self.bounds.planned {
             draft.number = 2;
         }
-        let allowed = if self.bounds.planned && final_first == PLANNED_BLOCK {
-            // The planned epoch is in force: it is the one to recover.
+
+        let is_allowed = if self.bounds.planned && final_first == PLANNED_BLOCK {
+            // The planned epoch is in force, so the draft recovers that epoch.
             if final_second == 0 {
-                draft.second = lock(1);
+                draft.second = adopted_block(1);
                 draft.adopted = draft.second > 0;
             }
             draft.succeeds = 1;
-            holds(1)
+            has_enough_survivors(1)
         } else if final_first > 0 {
-            holds(epoch)
+            has_enough_survivors(epoch)
         } else {
-            draft.first = lock(epoch);
+            // No statement reports a final block, so adopt the locked block, if there is one.
+            draft.first = adopted_block(epoch);
             draft.adopted = draft.first > 0;
-            let planned = self.bounds.planned && draft.first == PLANNED_BLOCK;
-            if planned {
+
+            // If that block carries the planned record, the planned epoch may already be voting,
+            // and must be sealed too.
+            let adopts_planned_record = self.bounds.planned && draft.first == PLANNED_BLOCK;
+            if adopts_planned_record {
                 draft.succeeds = 1;
             }
-            let in_flight = !planned || !rules::planned_epoch_is_sealed_too(self.mutant);
-            holds(epoch) && (in_flight || holds(1))
+            let must_seal_planned_epoch =
+                adopts_planned_record && rules::planned_epoch_is_sealed_too(self.mutant);
+            has_enough_survivors(epoch) && (!must_seal_planned_epoch || has_enough_survivors(1))
         };
-        if !allowed {
+        if !is_allowed {
             return Vec::new();
         }
-        self.new_sets(state, draft.succeeds, used)
+
+        self.new_sets(state, draft.succeeds, used_statements)
             .into_iter()
             .map(|set| (draft, set))
             .collect()
     }
 
-    /// Returns the drafts with which a take-over continues: the one staged under the highest ballot, otherwise drafts
-    /// of its own.
-    fn taken_over(&self, state: &State, ballot: u8, used: u8) -> Vec<Drafted> {
-        let answered = || members(used).map(|index| state.nodes[index]);
+    /// Returns the drafts with which a take-over continues: the draft staged under the highest
+    /// ballot, or its own drafts if none was staged.
+    fn drafts_of_take_over(&self, state: &State, ballot: u8, used_statements: u8) -> Vec<Drafted> {
+        let answered = || members(used_statements).map(|index| state.nodes[index]);
         let knows_record = answered().any(|node| node.epoch() > u8::from(self.bounds.planned));
-        if knows_record || !self.may_take_over(state, ballot, used) {
+        if knows_record || !self.may_take_over(state, ballot, used_statements) {
             return Vec::new();
         }
-        let staged = answered()
+
+        let staged_ballot = answered()
             .map(Node::staged)
             .filter(|&staged| staged != ballot)
             .max()
             .unwrap_or(0);
-        if staged == 0 || self.mutant == Mutant::TakeOverAnew {
-            return self.handed_over(state, ballot, 0, used);
+        if staged_ballot == 0 || self.mutant == Mutant::TakeOverAnew {
+            return self.drafts_from_statements(state, ballot, 0, used_statements);
         }
-        let set = (0..self.nodes()).filter(|&index| state.nodes[index].is_in_draft(staged));
-        vec![(state.drafts[usize::from(staged) - 1], mask(set))]
+
+        let new_set =
+            (0..self.nodes()).filter(|&index| state.nodes[index].is_in_draft(staged_ballot));
+        vec![(state.drafts[usize::from(staged_ballot) - 1], mask(new_set))]
     }
 
     /// Returns whether enough members of each epoch that may have a draft answered.
-    fn may_take_over(&self, state: &State, ballot: u8, used: u8) -> bool {
-        let count = |epoch: u8, wanted: &dyn Fn(usize) -> bool| {
+    fn may_take_over(&self, state: &State, ballot: u8, used_statements: u8) -> bool {
+        let count_members = |epoch: u8, predicate: &dyn Fn(usize) -> bool| {
             (0..self.nodes())
-                .filter(|&index| self.is_member(state, index, epoch) && wanted(index))
+                .filter(|&index| self.is_member(state, index, epoch) && predicate(index))
                 .count()
         };
-        let enough = |epoch: u8| {
-            let now = |index: usize| used >> index & 1 == 1;
-            let earlier = |index: usize| {
+        let has_enough_answers = |epoch: u8| {
+            let answered_this_start = |index: usize| used_statements >> index & 1 == 1;
+            let answered_earlier_start = |index: usize| {
                 let promised = state.nodes[index].promised();
-                promised > self.first_ones() && promised < ballot
+                promised > self.max_ballot_of_first_registry() && promised < ballot
             };
             rules::may_take_over(
                 self.mutant,
-                count(epoch, &now),
-                count(epoch, &earlier),
+                count_members(epoch, &answered_this_start),
+                count_members(epoch, &answered_earlier_start),
                 self.bounds.members,
             )
         };
-        let has_planned = |of: fn(Node) -> Value| {
+        let reports_planned_block = |block_of: fn(Node) -> Value| {
             self.bounds.planned
-                && members(used).any(|index| of(state.nodes[index]) == PLANNED_BLOCK)
+                && members(used_statements)
+                    .any(|index| block_of(state.nodes[index]) == PLANNED_BLOCK)
         };
-        if has_planned(Node::said_first) {
-            return enough(1);
+
+        // Once the block with the planned record is final, only the planned epoch counts.
+        if reports_planned_block(Node::said_first) {
+            return has_enough_answers(1);
         }
-        let in_flight = has_planned(|node| node.stated_lock().map_or(0, |lock| lock.value));
-        let asked = in_flight && rules::take_over_asks_planned_epoch(self.mutant);
-        enough(0) && (!asked || enough(1))
+
+        // While that block is only locked, either epoch may have a draft.
+        let is_in_flight =
+            reports_planned_block(|node| node.stated_lock().map_or(0, |lock| lock.value));
+        let must_ask_planned_epoch =
+            is_in_flight && rules::take_over_asks_planned_epoch(self.mutant);
+        has_enough_answers(0) && (!must_ask_planned_epoch || has_enough_answers(1))
     }
 
-    /// Returns the possible new sets: as large as the old one, with the survivors used and as many learners as there
-    /// is room for.
-    fn new_sets(&self, state: &State, epoch: u8, used: u8) -> Vec<u8> {
+    /// Returns the possible new sets: as large as the old one, with the survivors used and as many
+    /// learners as there is room for.
+    fn new_sets(&self, state: &State, epoch: u8, used_statements: u8) -> Vec<u8> {
         let n = self.bounds.members;
         if !self.bounds.staging && self.bounds.rounds_after == 0 {
-            // The new set does not matter here.
+            // The new set does not matter in a world where it neither stages nor votes.
             return vec![0];
         }
+
         let is_member = |index: &usize| self.is_member(state, *index, epoch);
-        let survivors = used & mask((0..self.nodes()).filter(is_member));
-        let outside = mask((0..self.nodes()).filter(|index| !is_member(index)));
-        // Old members beside the survivors: members that sealed without a received statement, or, where idle members
-        // count, members that never sealed.
-        let others = mask((0..self.nodes()).filter(|&index| {
-            let sealed = state.nodes[index].sealed() > epoch;
-            is_member(&index)
-                && survivors >> index & 1 == 0
-                && match self.mutant {
-                    Mutant::IdleMembersCount => !sealed,
-                    _ => sealed && self.bounds.unheard_members,
-                }
+        let survivors = used_statements & mask((0..self.nodes()).filter(is_member));
+        let non_members = mask((0..self.nodes()).filter(|index| !is_member(index)));
+
+        // The new set may also include other old members: those that sealed but whose statement was
+        // not used, or, under the mutant `IdleMembersCount`, those that never sealed.
+        let optional_members = mask((0..self.nodes()).filter(|&index| {
+            let is_sealed = state.nodes[index].sealed() > epoch;
+            let is_eligible = match self.mutant {
+                Mutant::IdleMembersCount => !is_sealed,
+                _ => is_sealed && self.bounds.unheard_members,
+            };
+            is_member(&index) && survivors >> index & 1 == 0 && is_eligible
         }));
+
         let mut sets = Vec::new();
-        for more in subsets(others) {
-            let old = survivors | more;
-            let room = n - old.count_ones() as usize;
-            let wanted = room.min(outside.count_ones() as usize);
+        for extra_members in subsets(optional_members) {
+            let old_members = survivors | extra_members;
+            let free_seats = n - old_members.count_ones() as usize;
+            let learner_count = free_seats.min(non_members.count_ones() as usize);
             sets.extend(
-                subsets(outside)
-                    .filter(|learners| learners.count_ones() as usize == wanted)
-                    .map(|learners| old | learners),
+                subsets(non_members)
+                    .filter(|learners| learners.count_ones() as usize == learner_count)
+                    .map(|learners| old_members | learners),
             );
         }
         sets
     }
 }
 
+/// Returns the bit mask of the nodes with these indices.
 fn mask(nodes: impl Iterator<Item = usize>) -> u8 {
     nodes.fold(0, |mask, index| mask | 1 << index)
 }
 
+/// Returns the indices of the nodes in a bit mask.
 fn members(mask: u8) -> impl Iterator<Item = usize> {
     (0..MAX_NODES).filter(move |index| mask >> index & 1 == 1)
 }
 
-fn subsets(of: u8) -> impl Iterator<Item = u8> {
-    (0..=of).filter(move |subset| subset & !of == 0)
+/// Returns every subset of a bit mask, including the empty one.
+fn subsets(set: u8) -> impl Iterator<Item = u8> {
+    (0..=set).filter(move |subset| subset & !set == 0)
 }

@@ -1,4 +1,4 @@
-//! Effects of the steps.
+//! How each [`Step`] of the recovery model changes the state.
 
 use crate::{
     bounds::Second,
@@ -10,6 +10,7 @@ use crate::{
 };
 
 impl Recovery {
+    /// Applies a step to the state.
     pub(crate) fn take(&self, state: &mut State, step: Step) {
         match step {
             Step::Advance { node, epoch } => state.nodes[node].advance(epoch),
@@ -43,11 +44,11 @@ impl Recovery {
             } => self.seal(state, node, ballot, epochs),
             Step::Draft {
                 ballot,
-                drafted: (draft, set),
+                drafted: (draft, new_set),
             } => {
                 state.drafts[usize::from(ballot) - 1] = draft;
                 for (index, node) in state.nodes.iter_mut().enumerate() {
-                    if set >> index & 1 == 1 {
+                    if new_set >> index & 1 == 1 {
                         node.set_drafts(node.drafts() | 1 << (ballot - 1));
                     }
                 }
@@ -83,42 +84,58 @@ impl Recovery {
             }
             Step::Cut { node } => {
                 state.nodes[node].set_cut(1);
-                let live = |node: &&Node| node.cut() == 0 && node.sealed() == 0;
+
+                let is_live = |node: &&Node| node.cut() == 0 && node.sealed() == 0;
                 let members = &state.nodes[..self.bounds.members];
-                let live = members.iter().filter(live).count();
-                state.quorum_was_lost |= live < rules::quorum(self.bounds.members);
+                let live_members = members.iter().filter(is_live).count();
+                state.quorum_was_lost |= live_members < rules::quorum(self.bounds.members);
             }
             Step::Return { node } => state.nodes[node].set_cut(0),
         }
     }
 
-    /// Starts the next ballot of a registry. Acknowledgements of the previous one no longer count.
+    /// Starts the next ballot of a registry. Acknowledgements of its previous ballot stop counting.
     fn open(&self, state: &mut State, registry: usize) {
-        let before = state.current[registry];
+        let previous_ballot = state.current[registry];
         state.current[registry] = match registry {
-            0 => before + 1,
-            // Ballots rise from registry to registry, whatever the first one opens later.
-            _ => before.max(self.first_ones()) + 1,
+            0 => previous_ballot + 1,
+            // The second registry's ballots lie above every ballot that the first may ever open.
+            _ => previous_ballot.max(self.max_ballot_of_first_registry()) + 1,
         };
-        let counted = rules::may_sign_under(self.mutant, state.current[registry], before);
-        if before > 0 && !counted && state.signed >> (before - 1) & 1 == 0 {
+
+        let keeps_old_acks =
+            rules::may_sign_under(self.mutant, state.current[registry], previous_ballot);
+        let abandons_ballot = previous_ballot > 0
+            && !keeps_old_acks
+            && state.signed >> (previous_ballot - 1) & 1 == 0;
+        if abandons_ballot {
+            // Record how far the ballot got, so that properties can ask for a crash at each stage.
             if registry == 0 {
-                let staged = state.nodes.iter().any(|node| node.staged() == before);
-                let drafted = state.drafts[usize::from(before) - 1].number > 0;
-                state.crashed_with = 1 + u8::from(drafted) + u8::from(staged);
+                let was_staged = state
+                    .nodes
+                    .iter()
+                    .any(|node| node.staged() == previous_ballot);
+                let was_drafted = state.drafts[usize::from(previous_ballot) - 1].number > 0;
+                state.crashed_with = 1 + u8::from(was_drafted) + u8::from(was_staged);
             }
             for node in &mut state.nodes {
-                node.set_acks(node.acks() & !(1 << (before - 1)));
+                node.set_acks(node.acks() & !(1 << (previous_ballot - 1)));
             }
         }
     }
 
+    /// Seals the first `epochs` epochs on a node, and records the node's statement.
     fn seal(&self, state: &mut State, index: usize, ballot: u8, epochs: u8) {
         let n = self.bounds.members;
         if self.bounds.cuts && state.nodes[index].sealed() == 0 {
-            let reached = state.nodes[..n].iter().filter(|node| node.cut() == 0);
-            state.sealed_in_vain |= reached.count() + usize::from(state.synced) < rules::quorum(n);
+            let reachable_members = state.nodes[..n]
+                .iter()
+                .filter(|node| node.cut() == 0)
+                .count();
+            state.sealed_in_vain |=
+                reachable_members + usize::from(state.synced) < rules::quorum(n);
         }
+
         let node = &mut state.nodes[index];
         if matches!(self.bounds.second, Second::Restored | Second::Cloned) {
             node.set_met(self.owner(ballot) as u8 + 1);
@@ -128,11 +145,16 @@ impl Recovery {
         if self.mutant != Mutant::SealNotDurable {
             node.set_sealed_on_disk(epochs);
         }
+
+        // The statement reports the node's final blocks and its lock.
         node.set_said(epochs);
         node.set_said_first(node.first());
         node.set_said_second(node.second());
-        // The newest lock of the sealed epochs: a lock of an older epoch is still in the log, with its epoch.
-        let (older, newer) = (node.lock(0), node.lock(1).filter(|_| epochs > 1));
+
+        // Choose the newest lock of the sealed epochs. A lock of an older epoch is still in the
+        // consensus log, marked with its epoch.
+        let older = node.lock(0);
+        let newer = node.lock(1).filter(|_| epochs > 1);
         let lock = match (older, newer) {
             (Some(older), Some(newer)) if self.mutant == Mutant::LocksAcrossEpochs => {
                 Some(if older.round > newer.round {
@@ -143,17 +165,19 @@ impl Recovery {
             }
             _ => newer.or(older),
         };
-        // A final block needs no lock.
-        let stated = match (self.bounds.planned, node.first()) {
+
+        // A statement reports no lock for a height that has a final block.
+        let stated_lock = match (self.bounds.planned, node.first()) {
             (false, 1..) => None,
             (true, PLANNED_BLOCK) => newer,
             (true, 1..) => None,
             _ => lock,
         };
-        node.state_lock(stated);
+        node.state_lock(stated_lock);
         node.set_said_stale(u8::from(node.has_lost_votes()));
     }
 
+    /// Stages the draft of a ballot on a node, which acknowledges the draft.
     fn stage(&self, state: &mut State, index: usize, ballot: u8) {
         let draft = state.drafts[usize::from(ballot) - 1];
         let registry = self.owner(ballot);
@@ -163,6 +187,7 @@ impl Recovery {
         }
         node.set_promised(node.promised().max(ballot));
         node.set_staged(ballot);
+
         if rules::may_sign_under(self.mutant, state.current[registry], ballot) {
             node.set_acks(node.acks() | 1 << (ballot - 1));
         }
@@ -173,60 +198,74 @@ impl Recovery {
 
     /// Writes the record and sends it.
     ///
-    /// Where the old epoch is silent afterwards, the properties are checked once more with all its votes. Then only
-    /// locks and staged drafts of it are kept, so that states with an equal future merge.
+    /// Where the old epoch is silent afterwards, the properties are checked once more with all its
+    /// votes. Then only that epoch's locks and staged drafts are kept, so that states with the same
+    /// future merge.
     fn sign(&self, state: &mut State, ballot: u8) {
         state.signed |= 1 << (ballot - 1);
-        let first = state.drafts[usize::from(ballot) - 1].succeeds == 0;
-        if !first || !self.bounds.silent_after || self.mutant == Mutant::RecordNotDurable {
+
+        let succeeds_epoch_0 = state.drafts[usize::from(ballot) - 1].succeeds == 0;
+        let silences_old_epoch =
+            succeeds_epoch_0 && self.bounds.silent_after && self.mutant != Mutant::RecordNotDurable;
+        if !silences_old_epoch {
             return;
         }
+
         state.broken |= !properties::votes_agree(self, state);
-        for (other, draft) in (1..).zip(&mut state.drafts) {
-            if other != ballot && state.signed >> (other - 1) & 1 == 0 {
+
+        // Forget the unsigned drafts, and everything else that cannot affect the new epoch.
+        for (other_ballot, draft) in (1..).zip(&mut state.drafts) {
+            if other_ballot != ballot && state.signed >> (other_ballot - 1) & 1 == 0 {
                 *draft = Draft::default();
             }
         }
         state.polka[0] = [0; 2];
         for node in &mut state.nodes {
-            let named = node.is_in_draft(ballot);
+            let is_in_new_set = node.is_in_draft(ballot);
             node.set_drafts(node.drafts() & state.signed);
             node.set_acks(0);
             node.set_promised(0);
             node.set_said(0);
             node.set_said_first(0);
             node.set_said_lock(0);
+
+            // Keep the lock of a node that will vote in the new epoch.
             let lock = node
                 .lock(0)
-                .filter(|_| named && self.bounds.rounds_after > 0);
+                .filter(|_| is_in_new_set && self.bounds.rounds_after > 0);
             node.forget_epoch(0);
             if let Some(lock) = lock {
                 node.vote(0, lock.round, lock.value);
             }
-            if !named {
+
+            if !is_in_new_set {
                 node.set_first(0);
             }
-            if !named || node.staged() != ballot {
+            if !is_in_new_set || node.staged() != ballot {
                 node.set_staged(0);
             }
         }
     }
 
+    /// Moves a node into the epoch of the record that was signed under a ballot.
     fn learn(&self, state: &mut State, index: usize, ballot: u8) {
         let record: Draft = state.drafts[usize::from(ballot) - 1];
         let staged = state.nodes[index].staged();
         let has_staged = staged > 0 && state.drafts[usize::from(staged) - 1].root == record.root;
+
         let node = &mut state.nodes[index];
         node.set_epoch(record.number);
         node.set_staged(0);
-        // A block with a certificate comes by sync. An adopted block is available if it was staged, and where staging
-        // is not a separate step it was.
-        if !record.adopted || has_staged || !self.is_staged(record.succeeds) {
+
+        // A block with a certificate arrives by sync. An adopted block is available only if the
+        // node has staged it, which is implied where staging is not a separate step.
+        let is_block_available = !record.adopted || has_staged || !self.is_staged(record.succeeds);
+        if is_block_available {
             node.set_first(record.first);
         }
     }
 
-    /// With correct rules there is no state in memory that a crash could destroy.
+    /// Restarts a node from its disk. With the correct rules, a crash destroys no state.
     fn crash(&self, node: &mut Node) {
         node.set_sealed(node.sealed_on_disk());
         match self.mutant {

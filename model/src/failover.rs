@@ -1,14 +1,20 @@
-//! Two registry replicas share a store in etcd, which may be restored from a snapshot behind their backs.
+//! Two registry replicas share a store in etcd, which may be restored from a snapshot without their
+//! knowledge.
 //!
-//! Four validators form two sides, A and B against C and D. Either side can recover alone, and only both together are a quorum. Any
-//! replica may be paused or killed between any two steps, so its writes and directives may come at any later time. Guards and witnesses
-//! are the product's own.
+//! Four validators form two sides, A and B against C and D. Either side can recover alone, and only
+//! both together are a quorum. Any replica may be paused or killed between any two steps, so its
+//! writes and directives may come at any later time. The write guards and the witnesses (each
+//! replica's own record of what it last saw in etcd) are the product's code.
 //!
-//! Bounds: one recovery, a few terms with one ballot each, one snapshot, and one witness file that may be lost with the restore.
+//! A *term* is a period in which one replica holds the leader key. Each term is one *start* of the
+//! registry, and a validator *meets* a start when it accepts it.
 //!
-//! Not modelled: what happens within a ballot, take-overs, and validators that meet a start one by one (see
-//! [`Recovery`](crate::Recovery)); the periodic write, which only makes more restores noticeable. An etcd without a quorum is a time in
-//! which no replica takes a step.
+//! Bounds: one recovery, a few terms with one ballot each, one snapshot, and one witness file that
+//! may be lost with the restore.
+//!
+//! Not modelled: what happens within a ballot, take-overs, and validators that meet a start one by
+//! one (see [`Recovery`](crate::Recovery)); the periodic write, which only makes more restores
+//! noticeable. An etcd without a quorum appears as a period in which no replica takes a step.
 
 use axolotl_registry_core::kernel::failover::{
     EtcdWriteGuard, MAX_READ_GAP, ReplicaLeadershipPeriod, Revision, StorePosition,
@@ -18,33 +24,34 @@ use stateright::{Model, Property};
 
 use crate::rules::Mutant;
 
-/// Two records of the recovery would fork the chain.
+/// At most one record of the recovery is signed, because two would fork the chain.
 pub const ONE_RECORD: &str = "one record is signed at most";
-/// The active replica may be lost together with one side.
+/// A recovery can complete although the active replica is lost together with one side.
 pub const SUCCESSOR_RECOVERS: &str = "a successor that one side has met signs the record";
 
 /// Revision of the last write at the beginning; a lagging replica has seen far less.
-const FIRST: Revision = 5;
+const INITIAL_REVISION: Revision = 5;
 
 /// Which raw restores of etcd happen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Restores {
-    /// None.
+    /// etcd is never restored.
     Never,
-    /// Any, unless a replica that trusts the lease saw the store last at the snapshot's last write, or the one before it.
+    /// Only restores that the witnesses can notice. A replica that trusts the lease is fooled if
+    /// the last write that it saw is the snapshot's last write, or the write before that.
     Noticeable,
-    /// Any.
+    /// Any restore, even one that no witness can notice.
     Any,
 }
 
 /// What the registry keeps in the store. Starts are numbered, and sets of them are bit masks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-struct Tables {
+struct StoreTables {
     has_lease: bool,
     starts: u8,
     /// Starts that opened a ballot.
-    ballots: u8,
-    is_signed: bool,
+    starts_with_ballot: u8,
+    is_record_signed: bool,
     /// The store is marked as restored, and waits for an operator.
     is_suspended: bool,
 }
@@ -52,21 +59,21 @@ struct Tables {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Etcd {
     /// Revision and lease id of the leader key.
-    leader: (Revision, i64),
-    last_write: Revision,
-    tables: Tables,
+    leader_key: (Revision, i64),
+    last_write_revision: Revision,
+    tables: StoreTables,
 }
 
-/// A replica that takes itself for the active one.
+/// The state of a replica that believes it is the active one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct Active {
+struct ActiveReplica {
     term: ReplicaLeadershipPeriod,
     start: u8,
     /// The store as this term has loaded and written it.
-    tables: Tables,
-    /// Whether both sides have met this start, and had answered no ballot that it lacks.
+    tables: StoreTables,
+    /// Whether both sides have met this start, and had answered no ballot that its store lacks.
     is_enrolled: bool,
-    /// Whether a side has sealed and staged under its ballot.
+    /// Whether a side has sealed and staged under this start's ballot.
     is_acknowledged: bool,
 }
 
@@ -74,17 +81,17 @@ struct Active {
 struct Replica {
     witness: StoreRollbackWitness,
     /// The last write that the witness has seen.
-    seen: Revision,
-    /// Whether etcd was restored since the last read, which takes longer than [`MAX_READ_GAP`].
-    was_away: bool,
-    active: Option<Active>,
+    last_seen_revision: Revision,
+    /// Whether etcd was restored since the last read. A restore takes longer than [`MAX_READ_GAP`].
+    has_missed_restore: bool,
+    active: Option<ActiveReplica>,
 }
 
 /// The promises of two validators.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 struct Side {
-    met: u8,
-    promised: Option<u8>,
+    last_met_start: u8,
+    promised_ballot: Option<u8>,
 }
 
 /// A state of the world.
@@ -94,13 +101,13 @@ pub struct FailoverState {
     snapshot: Option<Etcd>,
     replicas: [Replica; 2],
     sides: [Side; 2],
-    starts: u8,
-    records: u8,
+    start_count: u8,
+    signed_record_count: u8,
     has_successor_recovered: bool,
     may_snapshot: bool,
 }
 
-/// One event; numbers name replicas, then sides.
+/// One event. The first number is the index of a replica, and the second that of a side.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailoverEvent {
     /// A replica reads the store.
@@ -129,7 +136,8 @@ pub enum FailoverEvent {
 /// The model: one world, and the broken rule.
 #[derive(Clone, Copy, Debug)]
 pub struct Failover {
-    /// Most terms of a history. Revisions can repeat in a harmful way from the fourth on.
+    /// Maximum number of terms in a history. Revisions can repeat in a harmful way from the fourth
+    /// on.
     pub terms: u8,
     /// Which raw restores happen.
     pub restores: Restores,
@@ -137,51 +145,67 @@ pub struct Failover {
     pub mutant: Mutant,
 }
 
-fn has(mask: u8, start: u8) -> bool {
+/// Returns whether a set of starts, given as a bit mask, contains `start`.
+fn contains_start(mask: u8, start: u8) -> bool {
     mask >> start & 1 == 1
 }
 
-impl Active {
-    /// Has a side meet this start. Fails if the side refuses, or has answered a ballot that this store lacks.
+impl ActiveReplica {
+    /// Introduces this start to a side. Fails if the side refuses, or has answered a ballot that
+    /// this store lacks.
     fn meet(&self, side: &mut Side) -> Option<()> {
-        let is_known = |ballot| has(self.tables.ballots, ballot);
-        (has(self.tables.starts, side.met) && side.promised.is_none_or(is_known))
-            .then(|| side.met = self.start)
+        let is_known = |ballot| contains_start(self.tables.starts_with_ballot, ballot);
+        let may_meet = contains_start(self.tables.starts, side.last_met_start)
+            && side.promised_ballot.is_none_or(is_known);
+        if !may_meet {
+            return None;
+        }
+
+        side.last_met_start = self.start;
+        Some(())
     }
 
-    /// Whether the core opens a ballot: the lease or a quorum vouches for the store, or a recovery is open.
+    /// Returns whether the registry opens a ballot: the lease or a quorum vouches for the store, or
+    /// a recovery is open.
     fn may_open(&self) -> bool {
         let tables = self.tables;
-        (tables.has_lease || self.is_enrolled || tables.ballots != 0)
-            && !(tables.is_signed || tables.is_suspended || has(tables.ballots, self.start))
+        let is_store_trusted =
+            tables.has_lease || self.is_enrolled || tables.starts_with_ballot != 0;
+        let has_own_ballot = contains_start(tables.starts_with_ballot, self.start);
+        is_store_trusted && !tables.is_record_signed && !tables.is_suspended && !has_own_ballot
     }
 }
 
 impl Failover {
-    fn holds(self, etcd: &Etcd, term: &ReplicaLeadershipPeriod) -> bool {
+    /// Returns whether etcd would accept a write of this term.
+    fn guards_hold(self, etcd: &Etcd, term: &ReplicaLeadershipPeriod) -> bool {
         let holds = |guard: EtcdWriteGuard| match guard {
-            EtcdWriteGuard::LeaderKeyCreatedAt(since) => etcd.leader.0 == since,
+            EtcdWriteGuard::LeaderKeyCreatedAt(since) => etcd.leader_key.0 == since,
             EtcdWriteGuard::LeaderLease(_) if self.mutant == Mutant::LeaderLeaseIgnored => true,
-            EtcdWriteGuard::LeaderLease(id) => etcd.leader.1 == id,
-            EtcdWriteGuard::LastWriteAt(revision) => etcd.last_write == revision,
+            EtcdWriteGuard::LeaderLease(id) => etcd.leader_key.1 == id,
+            EtcdWriteGuard::LastWriteAt(revision) => etcd.last_write_revision == revision,
         };
         term.guards().into_iter().all(holds) || self.mutant == Mutant::DeposedLeaderWrites
     }
 
-    /// Shows a replica's witness a revision. Returns whether the replica goes on; otherwise it has exited.
-    fn observe(self, replica: &mut Replica, last_write: Revision) -> bool {
-        let found = StorePosition {
+    /// Shows a replica's witness a revision. Returns `false` if the witness detects a rollback and
+    /// the replica exits.
+    fn observe(self, replica: &mut Replica, last_write_revision: Revision) -> bool {
+        let position = StorePosition {
             etcd_cluster_id: 1,
             created_ms: 1,
-            last_write_revision: last_write,
+            last_write_revision,
             has_chain: true,
         };
-        let is_late = replica.was_away && self.mutant != Mutant::MissedWritesTrusted;
-        let at = u64::from(is_late) * 2 * MAX_READ_GAP.as_millis() as u64;
+        let is_late = replica.has_missed_restore && self.mutant != Mutant::MissedWritesTrusted;
+        let read_at_ms = u64::from(is_late) * 2 * MAX_READ_GAP.as_millis() as u64;
+
         // The second read sets the clock back, so that states do not differ by their times.
-        let observed = [at, 0].map(|at| replica.witness.observe(found, at..at));
+        let observed =
+            [read_at_ms, 0].map(|now_ms| replica.witness.observe(position, now_ms..now_ms));
         if observed[0].is_ok() {
-            (replica.seen, replica.was_away) = (last_write, false);
+            replica.last_seen_revision = last_write_revision;
+            replica.has_missed_restore = false;
         } else if self.mutant != Mutant::RollbackIgnored {
             replica.active = None;
             return false;
@@ -189,27 +213,38 @@ impl Failover {
         true
     }
 
+    /// Makes a replica the active one in a new term. Fails if no term is left, or if the replica
+    /// detects a rollback.
     fn campaign(self, state: &mut FailoverState, replica: usize) -> Option<()> {
-        let (etcd, replica) = (&mut state.etcd, &mut state.replicas[replica]);
-        (state.starts < self.terms && self.observe(replica, etcd.last_write)).then_some(())?;
-        let start = state.starts;
-        state.starts += 1;
+        let etcd = &mut state.etcd;
+        let replica = &mut state.replicas[replica];
+        if state.start_count >= self.terms || !self.observe(replica, etcd.last_write_revision) {
+            return None;
+        }
+
+        let start = state.start_count;
+        state.start_count += 1;
+
+        // If the witness cannot vouch for the store, the store may be a restored snapshot. The
+        // replica then drops the lease, and leaves an open recovery to an operator.
         if !replica.witness.trusts_lease() && self.mutant != Mutant::UnwitnessedLeaseTrusted {
             etcd.tables.has_lease = false;
-            etcd.tables.is_suspended |=
-                etcd.tables.ballots != 0 && self.mutant != Mutant::UnwitnessedRecoveryResumed;
+            etcd.tables.is_suspended |= etcd.tables.starts_with_ballot != 0
+                && self.mutant != Mutant::UnwitnessedRecoveryResumed;
         }
         etcd.tables.starts |= 1 << start;
+
+        // The old leader key expires, the new key is created, and the start is written. Each of
+        // these takes one revision.
         let term = ReplicaLeadershipPeriod {
-            leader_key_revision: etcd.last_write + 2,
+            leader_key_revision: etcd.last_write_revision + 2,
             lease_id: start.into(),
-            last_write_revision: etcd.last_write + 3,
+            last_write_revision: etcd.last_write_revision + 3,
         };
-        (etcd.leader, etcd.last_write) = (
-            (term.leader_key_revision, term.lease_id),
-            term.last_write_revision,
-        );
-        replica.active = Some(Active {
+        etcd.leader_key = (term.leader_key_revision, term.lease_id);
+        etcd.last_write_revision = term.last_write_revision;
+
+        replica.active = Some(ActiveReplica {
             term,
             start,
             tables: etcd.tables,
@@ -220,25 +255,35 @@ impl Failover {
         Some(())
     }
 
-    /// Commits a replica's tables if its guards hold. A refused write only ends the term, as a poll does.
-    fn commit(self, etcd: &mut Etcd, active: &mut Active) -> Option<()> {
-        self.holds(etcd, &active.term).then(|| {
-            etcd.last_write += 1;
-            (etcd.tables, active.term.last_write_revision) = (active.tables, etcd.last_write);
-        })
+    /// Commits a replica's tables if its guards hold. A refused write only ends the term, as a poll
+    /// does.
+    fn commit(self, etcd: &mut Etcd, active: &mut ActiveReplica) -> Option<()> {
+        if !self.guards_hold(etcd, &active.term) {
+            return None;
+        }
+
+        etcd.last_write_revision += 1;
+        etcd.tables = active.tables;
+        active.term.last_write_revision = etcd.last_write_revision;
+        Some(())
     }
 
+    /// Replaces etcd's contents with the snapshot, if this world allows that restore.
     fn restore(self, state: &mut FailoverState) -> Option<()> {
         let snapshot = state.snapshot.take()?;
         let is_fooled = |replica: &Replica| {
             replica.witness.trusts_lease()
-                && (replica.seen..=replica.seen + 1).contains(&snapshot.last_write)
+                && (replica.last_seen_revision..=replica.last_seen_revision + 1)
+                    .contains(&snapshot.last_write_revision)
         };
         let is_noticeable = !state.replicas.iter().any(is_fooled);
-        (is_noticeable || self.restores == Restores::Any).then_some(())?;
+        if !is_noticeable && self.restores != Restores::Any {
+            return None;
+        }
+
         state.etcd = snapshot;
         for replica in &mut state.replicas {
-            replica.was_away = true;
+            replica.has_missed_restore = true;
         }
         Some(())
     }
@@ -248,7 +293,8 @@ impl Model for Failover {
     type State = FailoverState;
     type Action = FailoverEvent;
 
-    /// Replica 0 is active, and all validators have met it. The standby is current or lagging.
+    /// Returns the states in which replica 0 is active, and all validators have met it. The standby
+    /// replica is either up to date or lagging.
     fn init_states(&self) -> Vec<FailoverState> {
         let having_seen = |revisions: &[Revision]| {
             let mut replica = Replica::default();
@@ -257,39 +303,46 @@ impl Model for Failover {
             }
             replica
         };
-        let tables = Tables {
+        let tables = StoreTables {
             has_lease: true,
             starts: 1,
-            ..Tables::default()
+            ..StoreTables::default()
         };
         let term = ReplicaLeadershipPeriod {
             leader_key_revision: 1,
             lease_id: 0,
-            last_write_revision: FIRST,
+            last_write_revision: INITIAL_REVISION,
         };
-        let current = having_seen(&[1, FIRST]);
-        let active = Some(Active {
+        let up_to_date = having_seen(&[1, INITIAL_REVISION]);
+        let active = Some(ActiveReplica {
             term,
             start: 0,
             tables,
             is_enrolled: true,
             is_acknowledged: false,
         });
+
         let state = |standby| FailoverState {
             etcd: Etcd {
-                leader: (term.leader_key_revision, term.lease_id),
-                last_write: FIRST,
+                leader_key: (term.leader_key_revision, term.lease_id),
+                last_write_revision: INITIAL_REVISION,
                 tables,
             },
             snapshot: None,
-            replicas: [Replica { active, ..current }, standby],
+            replicas: [
+                Replica {
+                    active,
+                    ..up_to_date
+                },
+                standby,
+            ],
             sides: Default::default(),
-            starts: 1,
-            records: 0,
+            start_count: 1,
+            signed_record_count: 0,
             has_successor_recovered: false,
             may_snapshot: self.restores != Restores::Never,
         };
-        [current, having_seen(&[1, 2])].map(state).into()
+        [up_to_date, having_seen(&[1, 2])].map(state).into()
     }
 
     fn actions(&self, state: &FailoverState, events: &mut Vec<FailoverEvent>) {
@@ -298,9 +351,10 @@ impl Model for Failover {
         if state.snapshot.is_some() {
             events.extend([None, Some(0), Some(1)].map(Event::Restore));
         }
-        for (replica, own) in state.replicas.iter().enumerate() {
+
+        for (replica, replica_state) in state.replicas.iter().enumerate() {
             events.extend([Event::Poll(replica), Event::Campaign(replica)]);
-            let Some(active) = own.active else {
+            let Some(active) = replica_state.active else {
                 continue;
             };
             if active.is_acknowledged {
@@ -308,10 +362,14 @@ impl Model for Failover {
                     replica,
                     is_confirmed,
                 }));
-            } else if has(active.tables.ballots, active.start) {
+            } else if contains_start(active.tables.starts_with_ballot, active.start) {
                 events.push(Event::Stage(replica, 0));
                 // The sides are interchangeable: A and B are the first to seal.
-                events.extend(state.sides[0].promised.map(|_| Event::Stage(replica, 1)));
+                events.extend(
+                    state.sides[0]
+                        .promised_ballot
+                        .map(|_| Event::Stage(replica, 1)),
+                );
             } else if active.may_open() {
                 events.push(Event::Open(replica));
             } else {
@@ -324,9 +382,12 @@ impl Model for Failover {
         let mut state = *last;
         match event {
             FailoverEvent::Poll(replica) => {
-                let own = &mut state.replicas[replica];
-                own.active.take_if(|own| !self.holds(&last.etcd, &own.term));
-                self.observe(own, last.etcd.last_write);
+                let replica_state = &mut state.replicas[replica];
+                // The replica steps down if its term has ended.
+                replica_state
+                    .active
+                    .take_if(|active| !self.guards_hold(&last.etcd, &active.term));
+                self.observe(replica_state, last.etcd.last_write_revision);
             }
             FailoverEvent::Campaign(replica) => self.campaign(&mut state, replica)?,
             FailoverEvent::Enrol(replica) => {
@@ -337,39 +398,41 @@ impl Model for Failover {
                 active.is_enrolled = true;
             }
             FailoverEvent::Open(replica) => {
-                let own = &mut state.replicas[replica];
-                let active = own.active.as_mut()?;
-                active.tables.ballots |= 1 << active.start;
+                let replica_state = &mut state.replicas[replica];
+                let active = replica_state.active.as_mut()?;
+                active.tables.starts_with_ballot |= 1 << active.start;
                 active.tables.has_lease = true;
                 self.commit(&mut state.etcd, active)?;
-                self.observe(own, state.etcd.last_write);
+                self.observe(replica_state, state.etcd.last_write_revision);
             }
             FailoverEvent::Stage(replica, side) => {
                 let active = state.replicas[replica].active.as_mut()?;
                 active.meet(&mut state.sides[side])?;
-                state.sides[side].promised = Some(active.start);
+                state.sides[side].promised_ballot = Some(active.start);
                 active.is_acknowledged = true;
             }
             FailoverEvent::Sign {
                 replica,
                 is_confirmed,
             } => {
-                let own = &mut state.replicas[replica];
-                let mut active = own.active.take()?;
-                active.tables.is_signed = true;
+                let replica_state = &mut state.replicas[replica];
+                let mut active = replica_state.active.take()?;
+                active.tables.is_record_signed = true;
                 self.commit(&mut state.etcd, &mut active)?;
-                state.records += 1;
+
+                state.signed_record_count += 1;
                 state.has_successor_recovered |=
-                    !active.is_enrolled && active.tables.ballots == 1 << active.start;
+                    !active.is_enrolled && active.tables.starts_with_ballot == 1 << active.start;
                 if is_confirmed {
-                    self.observe(own, state.etcd.last_write);
+                    self.observe(replica_state, state.etcd.last_write_revision);
                 }
             }
             FailoverEvent::Snapshot => {
-                (state.snapshot, state.may_snapshot) = (Some(last.etcd), false);
+                state.snapshot = Some(last.etcd);
+                state.may_snapshot = false;
             }
-            FailoverEvent::Restore(unwitnessed) => {
-                if let Some(replica) = unwitnessed {
+            FailoverEvent::Restore(replica_without_witness) => {
+                if let Some(replica) = replica_without_witness {
                     state.replicas[replica] = Replica::default();
                 }
                 self.restore(&mut state)?;
@@ -380,7 +443,7 @@ impl Model for Failover {
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::<Self>::always(ONE_RECORD, |_, state| state.records <= 1),
+            Property::<Self>::always(ONE_RECORD, |_, state| state.signed_record_count <= 1),
             Property::<Self>::sometimes(SUCCESSOR_RECOVERS, |_, state| {
                 state.has_successor_recovered
             }),

@@ -1,28 +1,32 @@
-//! The life of one managed node, while a paused registry holds one call to the runtime that it makes at any later time.
+//! The life cycle of one managed node, while a paused registry has one pending call to the runtime,
+//! which it makes at any later time.
 //!
-//! The registry stores an intent, and is paused before the call. Its successor goes on from the store, and makes its own calls at
-//! once. An instance is stopped by a name that its restarts share, as a container's id is.
+//! The registry stores an intent, and is paused before the call. Its successor continues from the
+//! store, and makes its own calls at once. A stop addresses the node's instance by a name that
+//! survives restarts, like a container's id, so a late stop can hit a newer instance.
 //!
-//! Bounds: one failover, and [`GENERATIONS`] starts of the node. Not modelled: keys, whose destruction is ordered as an erasure is.
+//! Bounds: one failover, and [`GENERATIONS`] starts of the node. Not modelled: keys, whose
+//! destruction is ordered as an erasure is.
 
 use stateright::{Model, Property};
 
 use crate::rules::Mutant;
 
-/// No call takes a validator's instance or data.
+/// No call removes a validator's instance or data.
 pub const VALIDATOR_IS_KEPT: &str = "a node with a seat is never removed";
 /// What the registry lists as kept, and has not ordered to be erased, exists.
 pub const KEPT_DATA_EXISTS: &str = "kept data exists";
-/// No person stops the node in this world.
+/// The registry never mistakes a late stop for a person's decision. No person stops the node in
+/// this world.
 pub const NODE_IS_RESTARTED: &str = "no stop of a registry passes for a person's";
 /// The instance on record is the newest one that the registry has seen.
 pub const GENERATIONS_GROW: &str = "the generation on record never falls";
-/// A node that is off the record and does not run has left nothing.
+/// A node that the store has forgotten and that does not run has left no data.
 pub const NOTHING_IS_LEFT: &str = "a forgotten node leaves no data";
 /// The late call comes after everything else.
 pub const CALL_COMES_LAST: &str = "a call comes after the node was erased";
 
-/// Most starts of the node.
+/// Maximum number of starts of the node. Each start has the next generation.
 pub const GENERATIONS: u8 = 3;
 
 /// A call to the runtime.
@@ -40,7 +44,7 @@ pub enum Call {
 
 /// What the store says about the node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-enum Entry {
+enum StoredStatus {
     #[default]
     Spare,
     Seated,
@@ -53,20 +57,22 @@ enum Entry {
 /// A state of the world.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct LateCallsState {
-    entry: Entry,
-    /// Generations of the last start that was ordered, of the instance on record, and the highest one that ever was.
-    ordered: u8,
-    recorded: u8,
-    highest: u8,
+    stored_status: StoredStatus,
+    /// Generation of the last start that was ordered.
+    ordered_generation: u8,
+    /// Generation of the instance that the store records.
+    recorded_generation: u8,
+    /// The highest generation that the store has ever recorded.
+    highest_recorded_generation: u8,
     is_stop_ordered: bool,
     /// Generation of the instance that runs.
-    running: Option<u8>,
+    running_generation: Option<u8>,
     has_data: bool,
     has_failed_over: bool,
     /// The call of the paused registry.
-    held: Option<Call>,
+    paused_call: Option<Call>,
     is_validator_removed: bool,
-    is_taken_for_stopped: bool,
+    is_stop_mistaken_for_manual: bool,
 }
 
 /// One event.
@@ -74,7 +80,7 @@ pub struct LateCallsState {
 pub enum LateCallsEvent {
     /// The active registry stores an intent, makes the call, and stores the result.
     Complete(Call),
-    /// It stores an intent and is paused; a successor starts.
+    /// The active registry stores an intent and is paused; a successor starts.
     Pause(Call),
     /// The paused registry makes its call.
     Wake,
@@ -93,19 +99,25 @@ pub struct LateCalls(pub Mutant);
 impl LateCalls {
     /// Stores the intent behind a call, if the registry may make it.
     fn order(self, state: &mut LateCallsState, call: Call) -> Option<()> {
-        match (call, state.entry) {
-            (Call::Spawn(generation), Entry::Spare | Entry::Seated)
-                if state.running.is_none() && generation <= GENERATIONS =>
+        match (call, state.stored_status) {
+            (Call::Spawn(generation), StoredStatus::Spare | StoredStatus::Seated)
+                if state.running_generation.is_none() && generation <= GENERATIONS =>
             {
-                state.ordered = generation;
+                state.ordered_generation = generation;
             }
-            (Call::Stop, Entry::Spare | Entry::Seated) if state.running.is_some() => {
+            (Call::Stop, StoredStatus::Spare | StoredStatus::Seated)
+                if state.running_generation.is_some() =>
+            {
                 state.is_stop_ordered = true;
             }
-            (Call::Remove, Entry::Spare | Entry::Removing) => state.entry = Entry::Removing,
-            (Call::Remove, Entry::Seated) if self.0 == Mutant::SeatedNodeRemoved => {}
-            (Call::Erase, Entry::Kept) if self.0 == Mutant::ErasureNotStored => {}
-            (Call::Erase, Entry::Kept | Entry::Erasing) => state.entry = Entry::Erasing,
+            (Call::Remove, StoredStatus::Spare | StoredStatus::Removing) => {
+                state.stored_status = StoredStatus::Removing;
+            }
+            (Call::Remove, StoredStatus::Seated) if self.0 == Mutant::SeatedNodeRemoved => {}
+            (Call::Erase, StoredStatus::Kept) if self.0 == Mutant::ErasureNotStored => {}
+            (Call::Erase, StoredStatus::Kept | StoredStatus::Erasing) => {
+                state.stored_status = StoredStatus::Erasing;
+            }
             _ => return None,
         }
         Some(())
@@ -115,42 +127,54 @@ impl LateCalls {
     fn perform(self, state: &mut LateCallsState, call: Call) {
         match call {
             Call::Spawn(generation) => {
-                state.running.get_or_insert(generation);
+                state.running_generation.get_or_insert(generation);
                 state.has_data = true;
             }
-            Call::Stop => state.running = None,
+            Call::Stop => state.running_generation = None,
             Call::Remove => {
-                state.is_validator_removed |= state.entry == Entry::Seated;
-                state.running = None;
+                state.is_validator_removed |= state.stored_status == StoredStatus::Seated;
+                state.running_generation = None;
             }
-            Call::Erase => state.has_data &= state.running.is_some(),
+            Call::Erase => state.has_data &= state.running_generation.is_some(),
         }
     }
 
+    /// Stores the intent behind a call, makes the call, and stores its result.
     fn complete(self, state: &mut LateCallsState, call: Call) -> Option<()> {
-        let inherits_stop = state.is_stop_ordered;
+        let was_stop_ordered = state.is_stop_ordered;
         self.order(state, call)?;
         self.perform(state, call);
+
         match call {
-            Call::Spawn(generation) => (state.recorded, state.highest) = (generation, generation),
-            Call::Stop => state.is_stop_ordered = inherits_stop,
-            Call::Remove if state.has_data => state.entry = Entry::Kept,
+            Call::Spawn(generation) => {
+                state.recorded_generation = generation;
+                state.highest_recorded_generation = generation;
+            }
+            Call::Stop => state.is_stop_ordered = was_stop_ordered,
+            Call::Remove if state.has_data => state.stored_status = StoredStatus::Kept,
             Call::Erase if state.has_data => return None,
-            Call::Remove | Call::Erase => state.entry = Entry::Forgotten,
+            Call::Remove | Call::Erase => state.stored_status = StoredStatus::Forgotten,
         }
         Some(())
     }
 
+    /// Reconciles the store with the running instance: records the instance, orders its removal, or
+    /// stops it.
     fn list(self, state: &mut LateCallsState) -> Option<()> {
-        let generation = state.running?;
-        match state.entry {
-            Entry::Spare | Entry::Seated
-                if generation >= state.recorded || self.0 == Mutant::StaleInstanceAdopted =>
+        let generation = state.running_generation?;
+        match state.stored_status {
+            StoredStatus::Spare | StoredStatus::Seated
+                if generation >= state.recorded_generation
+                    || self.0 == Mutant::StaleInstanceAdopted =>
             {
-                (state.recorded, state.highest) = (generation, generation.max(state.highest));
+                state.recorded_generation = generation;
+                state.highest_recorded_generation =
+                    generation.max(state.highest_recorded_generation);
             }
-            Entry::Forgotten if self.0 != Mutant::StrayDataLeft => state.entry = Entry::Removing,
-            _ => state.running = None,
+            StoredStatus::Forgotten if self.0 != Mutant::StrayDataLeft => {
+                state.stored_status = StoredStatus::Removing;
+            }
+            _ => state.running_generation = None,
         }
         Some(())
     }
@@ -167,7 +191,7 @@ impl Model for LateCalls {
     fn actions(&self, state: &LateCallsState, events: &mut Vec<LateCallsEvent>) {
         use LateCallsEvent as Event;
         events.extend([Event::Wake, Event::Seat, Event::Crash, Event::List]);
-        let spawn = Call::Spawn(state.ordered + 1);
+        let spawn = Call::Spawn(state.ordered_generation + 1);
         for call in [spawn, Call::Stop, Call::Remove, Call::Erase] {
             events.push(Event::Complete(call));
             events.extend((!state.has_failed_over).then_some(Event::Pause(call)));
@@ -180,26 +204,35 @@ impl Model for LateCalls {
             LateCallsEvent::Complete(call) => self.complete(&mut state, call)?,
             LateCallsEvent::Pause(call) => {
                 self.order(&mut state, call)?;
-                (state.held, state.has_failed_over) = (Some(call), true);
-                if state.entry == Entry::Removing && self.0 == Mutant::RemovalRevoked {
-                    state.entry = Entry::Spare;
+                state.paused_call = Some(call);
+                state.has_failed_over = true;
+
+                if state.stored_status == StoredStatus::Removing && self.0 == Mutant::RemovalRevoked
+                {
+                    state.stored_status = StoredStatus::Spare;
                 }
             }
             LateCallsEvent::Wake => {
-                let call = state.held.take()?;
+                let call = state.paused_call.take()?;
                 self.perform(&mut state, call);
+
+                // The successor can attribute a late stop to its predecessor only by the stored
+                // intent.
                 let is_explained = state.is_stop_ordered && self.0 != Mutant::LateStopObeyed;
-                state.is_taken_for_stopped |=
-                    call == Call::Stop && last.running.is_some() && !is_explained;
+                state.is_stop_mistaken_for_manual |=
+                    call == Call::Stop && last.running_generation.is_some() && !is_explained;
             }
             LateCallsEvent::Seat => {
-                (state.entry == Entry::Spare && state.running.is_some()).then_some(())?;
-                state.entry = Entry::Seated;
+                if state.stored_status != StoredStatus::Spare || state.running_generation.is_none()
+                {
+                    return None;
+                }
+                state.stored_status = StoredStatus::Seated;
             }
-            // One that crashes before any listing is never seen.
-            LateCallsEvent::Crash if state.entry == Entry::Forgotten => return None,
+            // Excluded: the registry never sees a forgotten node that crashes before it is listed.
+            LateCallsEvent::Crash if state.stored_status == StoredStatus::Forgotten => return None,
             LateCallsEvent::Crash => {
-                state.running.take()?;
+                state.running_generation.take()?;
             }
             LateCallsEvent::List => self.list(&mut state)?,
         }
@@ -210,15 +243,23 @@ impl Model for LateCalls {
         vec![
             Property::<Self>::always(VALIDATOR_IS_KEPT, |_, state| !state.is_validator_removed),
             Property::<Self>::always(KEPT_DATA_EXISTS, |_, state| {
-                state.entry != Entry::Kept || state.has_data
+                state.stored_status != StoredStatus::Kept || state.has_data
             }),
-            Property::<Self>::always(NODE_IS_RESTARTED, |_, state| !state.is_taken_for_stopped),
-            Property::<Self>::always(GENERATIONS_GROW, |_, state| state.recorded == state.highest),
+            Property::<Self>::always(NODE_IS_RESTARTED, |_, state| {
+                !state.is_stop_mistaken_for_manual
+            }),
+            Property::<Self>::always(GENERATIONS_GROW, |_, state| {
+                state.recorded_generation == state.highest_recorded_generation
+            }),
             Property::<Self>::always(NOTHING_IS_LEFT, |_, state| {
-                state.entry != Entry::Forgotten || state.running.is_some() || !state.has_data
+                state.stored_status != StoredStatus::Forgotten
+                    || state.running_generation.is_some()
+                    || !state.has_data
             }),
             Property::<Self>::sometimes(CALL_COMES_LAST, |_, state| {
-                state.entry == Entry::Forgotten && state.held.is_some() && state.recorded > 0
+                state.stored_status == StoredStatus::Forgotten
+                    && state.paused_call.is_some()
+                    && state.recorded_generation > 0
             }),
         ]
     }

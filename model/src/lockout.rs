@@ -1,39 +1,43 @@
-//! A thief of the authority's key tries to lock the rightful registry out with starts and ballots alone.
+//! A thief of the authority's key tries to lock the rightful registry out with starts and ballots
+//! alone.
 //!
-//! The genesis names offline keys. The thief sends `Meet` and `Seal` with any counters to any of two nodes, which a recovery
-//! both needs. At any moment the quorum may be lost, and an appointed successor may meet a node. Counters are a few small
-//! numbers: a step of 2 stands for the product's 2^20.
+//! The genesis names offline keys. The thief sends `Meet` and `Seal` with any counters to either of
+//! two nodes, both of which a recovery needs. A *start* is one run of a registry, and a node
+//! *meets* a start when it accepts it. At any moment the quorum may be lost, and an appointed
+//! successor may meet a node. Counters are a few small numbers: a step of 2 stands for the
+//! product's 2^20.
 //!
-//! Not modelled: what a recovery does once its ballot is accepted (see [`Recovery`](crate::Recovery)), and the numbers of
-//! directives.
+//! Not modelled: what a recovery does once its ballot is accepted (see
+//! [`Recovery`](crate::Recovery)), and the numbers of directives.
 
 use stateright::{Model, Property};
 
 use crate::rules::{self, Mutant};
 
-/// While the chain is alive, a thief who lacks the store's list of starts leaves the registry's next ballot acceptable.
+/// While the chain is alive, a thief who lacks the store's list of starts leaves the registry's
+/// next ballot acceptable.
 pub const REGISTRY_IS_OBEYED: &str = "the nodes of a living chain obey their registry";
 /// Whatever the thief did, both nodes accept a start and a ballot of the successor.
 pub const SUCCESSOR_IS_OBEYED: &str = "all nodes obey the successor";
 /// The thief gets a promise, so that the successor has something to overcome.
 pub const THIEF_IS_OBEYED: &str = "a node promises a ballot of the thief";
 
-/// Starts of one generation.
-const STEP: u8 = 2;
-/// The greatest counter that there is.
-const LAST: u8 = 4 * STEP;
+/// Number of start counters in one generation of the authority.
+const COUNTERS_PER_GENERATION: u8 = 2;
+/// The greatest possible start counter.
+const MAX_COUNTER: u8 = 4 * COUNTERS_PER_GENERATION;
 /// The start of the rightful registry.
-const FIRST: Start = Start {
+const RIGHTFUL_START: Start = Start {
     counter: 1,
-    by: Sender::Registry,
+    sender: Sender::Registry,
 };
-/// The first start of the successor: above all of generation 0.
-const APPOINTED: Start = Start {
-    counter: STEP + 1,
-    by: Sender::Successor,
+/// The first start of the successor: its counter is above all those of generation 0.
+const SUCCESSOR_START: Start = Start {
+    counter: COUNTERS_PER_GENERATION + 1,
+    sender: Sender::Successor,
 };
 
-/// Whose start it is.
+/// The party that a start belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Sender {
     /// The registry whose key was stolen.
@@ -47,32 +51,33 @@ pub enum Sender {
 /// A start of a registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Start {
-    /// Its counter.
+    /// The number that orders this start among the others.
     pub counter: u8,
-    /// Whose it is.
-    pub by: Sender,
+    /// The party that the start belongs to.
+    pub sender: Sender,
 }
 
 /// What a node keeps on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Fence {
-    /// The last start that it has met.
-    pub met: Start,
-    /// It has seen the appointment.
+pub struct NodePromises {
+    /// The last start that the node has met.
+    pub last_met_start: Start,
+    /// Whether the node has seen the successor's appointment.
     pub knows_successor: bool,
-    /// The highest start counter of which it has promised the highest ballot, or 0. Only a higher counter gets past it.
-    pub promised: u8,
+    /// The highest counter of a start whose highest ballot the node has promised, or 0. The node
+    /// answers only ballots of starts with a higher counter.
+    pub promised_counter: u8,
 }
 
 /// A state of the world.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct LockoutState {
     /// The nodes.
-    pub nodes: [Fence; 2],
+    pub nodes: [NodePromises; 2],
     /// The nodes hear a quorum, and veto a seal.
-    pub is_alive: bool,
+    pub is_chain_alive: bool,
     /// The thief also has the store's list of starts, and needs no take-over.
-    pub has_store: bool,
+    pub thief_has_store: bool,
 }
 
 /// One event.
@@ -92,32 +97,38 @@ pub struct Lockout(pub Mutant);
 
 impl Lockout {
     /// Returns the node after it has met a start, unless it refuses.
-    fn meet(self, node: Fence, start: Start, has_store: bool) -> Option<Fence> {
-        let is_successor = start.by == Sender::Successor;
-        let is_known = start.by == node.met.by || (start.by == Sender::Thief && has_store);
-        let is_promoted = is_successor && !node.knows_successor;
-        // The rightful registry must need no operator.
-        let takes_over =
-            start.by != Sender::Registry && rules::take_over_is_accepted(self.0, is_promoted);
-        let floor = STEP * u8::from(is_successor);
-        let accepts = rules::obeys(self.0, node.knows_successor && !is_successor)
-            && (is_known || takes_over)
-            && rules::start_is_bounded(
-                self.0,
-                start.counter,
-                floor + STEP,
-                node.met.counter + STEP,
-            );
-        accepts.then_some(Fence {
-            met: start,
+    fn meet(self, node: NodePromises, start: Start, thief_has_store: bool) -> Option<NodePromises> {
+        let is_successor = start.sender == Sender::Successor;
+        let is_known = start.sender == node.last_met_start.sender
+            || (start.sender == Sender::Thief && thief_has_store);
+        let is_newly_appointed = is_successor && !node.knows_successor;
+
+        // The rightful registry never takes over, because it must be obeyed without an operator's
+        // help.
+        let takes_over = start.sender != Sender::Registry
+            && rules::take_over_is_accepted(self.0, is_newly_appointed);
+
+        let generation_floor = COUNTERS_PER_GENERATION * u8::from(is_successor);
+        let is_counter_in_bounds = rules::start_is_bounded(
+            self.0,
+            start.counter,
+            generation_floor + COUNTERS_PER_GENERATION,
+            node.last_met_start.counter + COUNTERS_PER_GENERATION,
+        );
+
+        let is_replaced = node.knows_successor && !is_successor;
+        let accepts =
+            rules::obeys(self.0, is_replaced) && (is_known || takes_over) && is_counter_in_bounds;
+        accepts.then_some(NodePromises {
+            last_met_start: start,
             knows_successor: node.knows_successor || is_successor,
             ..node
         })
     }
 
     /// Returns whether a node would meet a rightful start and answer its ballots.
-    fn obeys(self, node: Fence, start: Start) -> bool {
-        self.meet(node, start, false).is_some() && node.promised < start.counter
+    fn obeys(self, node: NodePromises, start: Start) -> bool {
+        self.meet(node, start, false).is_some() && node.promised_counter < start.counter
     }
 }
 
@@ -126,15 +137,15 @@ impl Model for Lockout {
     type Action = LockoutEvent;
 
     fn init_states(&self) -> Vec<LockoutState> {
-        let node = Fence {
-            met: FIRST,
+        let node = NodePromises {
+            last_met_start: RIGHTFUL_START,
             knows_successor: false,
-            promised: 0,
+            promised_counter: 0,
         };
-        let state = |has_store| LockoutState {
+        let state = |thief_has_store| LockoutState {
             nodes: [node; 2],
-            is_alive: true,
-            has_store,
+            is_chain_alive: true,
+            thief_has_store,
         };
         vec![state(false), state(true)]
     }
@@ -142,10 +153,10 @@ impl Model for Lockout {
     fn actions(&self, state: &LockoutState, events: &mut Vec<LockoutEvent>) {
         events.push(LockoutEvent::LoseQuorum);
         for node in 0..state.nodes.len() {
-            let by = Sender::Thief;
-            let starts = (1..=LAST)
-                .map(|counter| Start { counter, by })
-                .chain([APPOINTED]);
+            let sender = Sender::Thief;
+            let starts = (1..=MAX_COUNTER)
+                .map(|counter| Start { counter, sender })
+                .chain([SUCCESSOR_START]);
             events.extend(starts.map(|start| LockoutEvent::Meet(node, start)));
             events.push(LockoutEvent::Seal(node));
         }
@@ -155,17 +166,17 @@ impl Model for Lockout {
         let mut state = *last;
         match event {
             LockoutEvent::Meet(node, start) => {
-                state.nodes[node] = self.meet(last.nodes[node], start, last.has_store)?;
+                state.nodes[node] = self.meet(last.nodes[node], start, last.thief_has_store)?;
             }
             LockoutEvent::Seal(node) => {
                 let node = &mut state.nodes[node];
                 if rules::obeys(self.0, node.knows_successor)
-                    && rules::promises(self.0, last.is_alive)
+                    && rules::promises(self.0, last.is_chain_alive)
                 {
-                    node.promised = node.promised.max(node.met.counter);
+                    node.promised_counter = node.promised_counter.max(node.last_met_start.counter);
                 }
             }
-            LockoutEvent::LoseQuorum => state.is_alive = false,
+            LockoutEvent::LoseQuorum => state.is_chain_alive = false,
         }
         Some(state)
     }
@@ -173,18 +184,24 @@ impl Model for Lockout {
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::<Self>::always(REGISTRY_IS_OBEYED, |model, state| {
-                let obeys = |node: &Fence| node.knows_successor || model.obeys(*node, FIRST);
-                !state.is_alive || state.has_store || state.nodes.iter().all(obeys)
+                let obeys = |node: &NodePromises| {
+                    node.knows_successor || model.obeys(*node, RIGHTFUL_START)
+                };
+                !state.is_chain_alive || state.thief_has_store || state.nodes.iter().all(obeys)
             }),
             Property::<Self>::always(SUCCESSOR_IS_OBEYED, |model, state| {
-                let mut starts = (1..=LAST).map(|counter| Start {
-                    counter,
-                    ..APPOINTED
-                });
-                starts.any(|start| state.nodes.iter().all(|node| model.obeys(*node, start)))
+                (1..=MAX_COUNTER)
+                    .map(|counter| Start {
+                        counter,
+                        ..SUCCESSOR_START
+                    })
+                    .any(|start| state.nodes.iter().all(|node| model.obeys(*node, start)))
             }),
             Property::<Self>::sometimes(THIEF_IS_OBEYED, |_, state| {
-                state.nodes.iter().any(|node| node.promised > FIRST.counter)
+                state
+                    .nodes
+                    .iter()
+                    .any(|node| node.promised_counter > RIGHTFUL_START.counter)
             }),
         ]
     }

@@ -1,5 +1,8 @@
 //! Motions against a registry that keeps every approval, and signs any record at any time.
 //!
+//! A *motion* is a change that owners approve, and a *governance* is the span of epochs in which
+//! the motion stays valid.
+//!
 //! The other owners approve up to two motions, each for the governance in force. The registry swaps
 //! validators, withdraws, lets time pass, and offers each motion with any extra change. Once, the
 //! chain is restarted from any earlier epoch, which forgets the records since.
@@ -40,10 +43,10 @@ pub enum Record {
 
 /// What the registry adds to the record of a motion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Extra {
-    /// It vacates or swaps another seat.
+pub enum ExtraChange {
+    /// The record vacates or swaps another seat.
     Seat,
-    /// It bars another key.
+    /// The record bars another key.
     Bar,
 }
 
@@ -61,7 +64,7 @@ pub enum Event {
     /// The chain is restarted, and keeps this many records.
     Restart(usize),
     /// The registry offers the motion with this index.
-    Offer(usize, Option<Extra>),
+    Offer(usize, Option<ExtraChange>),
 }
 
 /// The name of a governance, as a motion signs it.
@@ -76,7 +79,7 @@ pub enum GovernanceName {
 /// An approved motion, and what has happened to it on any timeline.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ApprovedMotion {
-    amends: GovernanceName,
+    approved_for_governance: GovernanceName,
     is_carried: bool,
     is_withdrawn: bool,
     has_expired: bool,
@@ -91,7 +94,7 @@ pub struct MotionsState {
     motions: Vec<ApprovedMotion>,
     has_restarted: bool,
     /// The property that a carried motion has broken.
-    broken: Option<&'static str>,
+    violated_property: Option<&'static str>,
 }
 
 /// The model, and the broken rule.
@@ -102,6 +105,7 @@ pub struct Motions {
 }
 
 impl Motions {
+    /// Returns the name of the governance that is in force after these records.
     fn governance(self, records: &[Record]) -> GovernanceName {
         let starts_governance = |record: &Record| match record {
             Record::Swap => false,
@@ -112,9 +116,13 @@ impl Motions {
 
         if self.mutant == Mutant::GovernanceCounted {
             return GovernanceName::Counter(
-                records.iter().filter(|one| starts_governance(one)).count(),
+                records
+                    .iter()
+                    .filter(|record| starts_governance(record))
+                    .count(),
             );
         }
+
         let length = records
             .iter()
             .rposition(starts_governance)
@@ -122,14 +130,22 @@ impl Motions {
         GovernanceName::Hash(records[..length].to_vec())
     }
 
-    fn is_valid(self, state: &MotionsState, motion: &ApprovedMotion, extra: Option<Extra>) -> bool {
+    /// Returns whether validators accept a record that carries the motion with this extra change.
+    fn is_valid(
+        self,
+        state: &MotionsState,
+        motion: &ApprovedMotion,
+        extra: Option<ExtraChange>,
+    ) -> bool {
         let allows_extra = match extra {
             None => true,
-            Some(Extra::Seat) => self.mutant == Mutant::MotionMovesSeats,
-            Some(Extra::Bar) => self.mutant == Mutant::MotionBarsAnybody,
+            Some(ExtraChange::Seat) => self.mutant == Mutant::MotionMovesSeats,
+            Some(ExtraChange::Bar) => self.mutant == Mutant::MotionBarsAnybody,
         };
         let is_in_time = !motion.has_expired || self.mutant == Mutant::MotionNeverExpires;
-        motion.amends == self.governance(&state.records) && is_in_time && allows_extra
+        motion.approved_for_governance == self.governance(&state.records)
+            && is_in_time
+            && allows_extra
     }
 }
 
@@ -142,7 +158,7 @@ impl Model for Motions {
     }
 
     fn actions(&self, state: &MotionsState, events: &mut Vec<Event>) {
-        if state.broken.is_some() {
+        if state.violated_property.is_some() {
             return;
         }
 
@@ -157,7 +173,7 @@ impl Model for Motions {
         if state.records.len() < MAX_RECORDS {
             events.extend([Event::Swap, Event::Withdraw]);
             for index in 0..state.motions.len() {
-                let extras = [None, Some(Extra::Seat), Some(Extra::Bar)];
+                let extras = [None, Some(ExtraChange::Seat), Some(ExtraChange::Bar)];
                 events.extend(extras.map(|extra| Event::Offer(index, extra)));
             }
         }
@@ -169,7 +185,7 @@ impl Model for Motions {
 
         match event {
             Event::Approve => state.motions.push(ApprovedMotion {
-                amends: self.governance(&last.records),
+                approved_for_governance: self.governance(&last.records),
                 is_carried: false,
                 is_withdrawn: false,
                 has_expired: false,
@@ -195,15 +211,15 @@ impl Model for Motions {
                     return None;
                 }
 
-                let faults = [
+                let violations = [
                     (motion.is_carried, ONCE),
                     (motion.is_withdrawn, NOT_AFTER_WITHDRAWAL),
                     (motion.has_expired, NOT_AFTER_EXPIRY),
                     (extra.is_some(), ONLY_THE_MOTION),
                 ];
-                state.broken = faults
+                state.violated_property = violations
                     .into_iter()
-                    .find_map(|(holds, name)| holds.then_some(name));
+                    .find_map(|(is_violated, property)| is_violated.then_some(property));
                 state.motions[index].is_carried = true;
                 state.records.push(Record::Motion(index));
             }
@@ -213,15 +229,17 @@ impl Model for Motions {
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always(ONCE, |_, state: &MotionsState| state.broken != Some(ONCE)),
+            Property::always(ONCE, |_, state: &MotionsState| {
+                state.violated_property != Some(ONCE)
+            }),
             Property::always(NOT_AFTER_WITHDRAWAL, |_, state: &MotionsState| {
-                state.broken != Some(NOT_AFTER_WITHDRAWAL)
+                state.violated_property != Some(NOT_AFTER_WITHDRAWAL)
             }),
             Property::always(NOT_AFTER_EXPIRY, |_, state: &MotionsState| {
-                state.broken != Some(NOT_AFTER_EXPIRY)
+                state.violated_property != Some(NOT_AFTER_EXPIRY)
             }),
             Property::always(ONLY_THE_MOTION, |_, state: &MotionsState| {
-                state.broken != Some(ONLY_THE_MOTION)
+                state.violated_property != Some(ONLY_THE_MOTION)
             }),
             Property::sometimes(OUTLASTS_SWAP, |_, state: &MotionsState| {
                 state

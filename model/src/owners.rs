@@ -1,10 +1,12 @@
 //! Owned seats against a registry operator who holds the authority key and the key of owner 0.
 //!
-//! He signs any record of any kind, at any time, and has every approval of his own key. The other owners endorse only their own
-//! nodes, revoke one spare, which then falls into his hands, and approve one change: a fifth owner joins, or the last one leaves.
-//! Validators take every record that the rules allow, so waiting and sealing are no obstacle here.
+//! The operator signs any record of any kind, at any time, and approves anything with the key of
+//! owner 0. The other owners endorse only their own nodes, revoke one spare, which the operator
+//! then steals, and approve one change: a fifth owner joins, or the last one leaves. Validators
+//! take every record that the rules allow, so waiting and sealing are no obstacle here.
 //!
-//! Not modelled: blocks and seals, which have their own worlds, and a spare that is stolen before its revocation is in force.
+//! Not modelled: blocks and seals, which have their own worlds, and a spare that is stolen before
+//! its revocation is in force.
 
 use stateright::{Model, Property};
 
@@ -27,7 +29,7 @@ pub const OWNERS_CHANGE: &str = "an approved change takes force";
 const OPERATOR: u8 = 0;
 /// The owner who revokes a spare.
 const REVOKER: u8 = 1;
-/// Owners of the genesis, with one seat each.
+/// Number of owners in the genesis, with one seat each.
 const FOUNDERS: u8 = 4;
 
 /// Who runs the node in a seat.
@@ -35,11 +37,11 @@ const FOUNDERS: u8 = 4;
 pub enum Holder {
     /// The seat's owner, since the genesis.
     Founder,
-    /// The seat's owner, who endorsed it.
+    /// The seat's owner, with a spare node that the owner endorsed.
     Spare,
-    /// The operator, who endorsed it with his key.
+    /// The operator, with a node that the operator's key endorsed.
     Operator,
-    /// The operator: it is the spare that owner 1 endorsed and revoked.
+    /// The operator, with the spare node that owner 1 endorsed and revoked.
     Stolen,
     /// Nobody.
     Vacant,
@@ -48,15 +50,15 @@ pub enum Holder {
 /// A seat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Seat {
-    /// Whose key owns it.
+    /// The owner whose key controls the seat.
     pub owner: u8,
-    /// Who holds it.
+    /// Who runs the node in the seat.
     pub holder: Holder,
 }
 
 /// How a record takes force.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum RecordKind {
     /// In a block.
     Planned,
     /// After seals.
@@ -72,7 +74,8 @@ pub enum Kind {
 pub enum Edit {
     /// A seat gets another holder.
     Fill(usize, Holder),
-    /// The operator fills his vacant seat, and moves its placeholder to this one.
+    /// The operator fills his vacant seat, and moves the vacancy's placeholder to the seat with
+    /// this index.
     MoveVacancy(usize),
     /// A seat moves to the operator's key, or its owner's key is replaced by his.
     Annex(usize),
@@ -82,7 +85,7 @@ pub enum Edit {
     Remove(usize),
     /// The revocation is listed, or left out again.
     Revocation(bool),
-    /// The owners are left out.
+    /// The record lists no owners.
     Disown,
 }
 
@@ -92,7 +95,7 @@ pub enum Event {
     /// The other owners approve the record with this edit.
     Approve(Edit),
     /// The authority signs a record, and the validators judge it.
-    Sign(Kind, Edit),
+    Sign(RecordKind, Edit),
 }
 
 /// A state of the world.
@@ -101,19 +104,19 @@ pub struct OwnersState {
     /// The seats in force.
     pub seats: Vec<Seat>,
     /// The record in force has owners.
-    pub is_owned: bool,
+    pub has_owners: bool,
     /// The record in force lists the revocation.
-    pub is_revoked: bool,
+    pub is_revocation_listed: bool,
     /// The operator has the revoked spare.
-    pub is_stolen: bool,
+    pub is_spare_stolen: bool,
     /// What the other owners have approved.
-    pub approved: Option<Edit>,
-    /// No record has taken force since, so the approvals name the epoch in force.
-    pub is_current: bool,
+    pub approved_edit: Option<Edit>,
+    /// No record has taken force since the approval, so the approvals name the epoch in force.
+    pub is_approval_current: bool,
     /// A planned record has unseated another owner's node, and left the seat vacant.
-    pub is_unseated: bool,
+    pub has_planned_record_vacated_seat: bool,
     /// The approved change has taken force.
-    pub is_applied: bool,
+    pub is_approved_edit_applied: bool,
 }
 
 /// The model, and the broken rule.
@@ -124,50 +127,60 @@ pub struct Owners {
 }
 
 impl Owners {
-    fn allows(self, state: &OwnersState, kind: Kind, edit: Edit) -> bool {
+    /// Returns whether validators accept a record of this kind with this edit.
+    fn allows(self, state: &OwnersState, kind: RecordKind, edit: Edit) -> bool {
         let mutant = self.mutant;
         let n = state.seats.len();
-        let others_approve = state.approved.is_some_and(|approved| {
-            let is_same = kind == Kind::Planned && approved == edit && state.is_current;
-            is_same || mutant == Mutant::ApprovalUnbound
+
+        let others_approve = state.approved_edit.is_some_and(|approved_edit| {
+            let is_same_record =
+                kind == RecordKind::Planned && approved_edit == edit && state.is_approval_current;
+            is_same_record || mutant == Mutant::ApprovalUnbound
         });
-        let approving = state
+        let approving_seats = state
             .seats
             .iter()
-            .filter(|seat| seat.owner == OPERATOR || others_approve);
-        let has_consent = rules::owners_consent(mutant, approving.count(), n);
+            .filter(|seat| seat.owner == OPERATOR || others_approve)
+            .count();
+        let has_consent = rules::owners_consent(mutant, approving_seats, n);
+
+        // The kind of the record decides which edits need the owners' consent.
         let changes_shares = matches!(edit, Edit::Annex(_) | Edit::Add(_) | Edit::Remove(_));
+        let vacates_seat = matches!(edit, Edit::Fill(_, Holder::Vacant));
         let fits_kind = match kind {
-            Kind::Planned => {
-                has_consent || !(changes_shares || matches!(edit, Edit::Fill(_, Holder::Vacant)))
-            }
-            Kind::Recovery => !changes_shares || mutant == Mutant::RecoveryMovesSeats,
-            Kind::Forced => has_consent && !changes_shares,
-            Kind::Restart => has_consent || mutant == Mutant::RestartWithoutOwners,
+            RecordKind::Planned => has_consent || !(changes_shares || vacates_seat),
+            RecordKind::Recovery => !changes_shares || mutant == Mutant::RecoveryMovesSeats,
+            RecordKind::Forced => has_consent && !changes_shares,
+            RecordKind::Restart => has_consent || mutant == Mutant::RestartWithoutOwners,
         };
+
+        // The remaining rules hold for records of every kind.
         let is_sound = match edit {
-            Edit::Fill(place, holder) => {
-                let owner = state.seats[place].owner;
+            Edit::Fill(seat_index, holder) => {
+                let owner = state.seats[seat_index].owner;
                 let is_endorsed = match holder {
                     Holder::Spare | Holder::Vacant => true,
                     Holder::Founder => false,
                     Holder::Operator => owner == OPERATOR || mutant == Mutant::AnyOwnerEndorses,
                     Holder::Stolen => {
                         owner == REVOKER
-                            && (!state.is_revoked || mutant == Mutant::RevocationIgnored)
+                            && (!state.is_revocation_listed || mutant == Mutant::RevocationIgnored)
                     }
                 };
-                is_endorsed || (kind == Kind::Recovery && mutant == Mutant::RecoveryUnendorsed)
+                is_endorsed
+                    || (kind == RecordKind::Recovery && mutant == Mutant::RecoveryUnendorsed)
             }
             Edit::Revocation(is_listed) => is_listed || mutant == Mutant::RevocationDropped,
             Edit::MoveVacancy(_) => mutant == Mutant::VacancyMoves,
             Edit::Disown => mutant == Mutant::OwnersDropped,
             Edit::Annex(_) | Edit::Add(_) | Edit::Remove(_) => true,
         };
-        !state.is_owned || (fits_kind && is_sound)
+
+        !state.has_owners || (fits_kind && is_sound)
     }
 }
 
+/// Returns every edit that the operator may try in this state.
 fn edits(state: &OwnersState) -> Vec<Edit> {
     let n = state.seats.len();
     let mut edits = vec![
@@ -178,16 +191,20 @@ fn edits(state: &OwnersState) -> Vec<Edit> {
     if n <= usize::from(FOUNDERS) {
         edits.extend([Edit::Add(OPERATOR), Edit::Add(FOUNDERS)]);
     }
-    for place in 0..n {
-        let holders = [Holder::Spare, Holder::Operator, Holder::Vacant].into_iter();
-        let holders = holders.chain(state.is_stolen.then_some(Holder::Stolen));
-        edits.extend(holders.map(|holder| Edit::Fill(place, holder)));
-        edits.extend(
-            (place > 0 && state.seats[0].holder == Holder::Vacant)
-                .then_some(Edit::MoveVacancy(place)),
-        );
-        edits.push(Edit::Annex(place));
-        edits.extend((n >= usize::from(FOUNDERS)).then_some(Edit::Remove(place)));
+
+    for seat_index in 0..n {
+        let holders = [Holder::Spare, Holder::Operator, Holder::Vacant]
+            .into_iter()
+            .chain(state.is_spare_stolen.then_some(Holder::Stolen));
+        edits.extend(holders.map(|holder| Edit::Fill(seat_index, holder)));
+
+        if seat_index > 0 && state.seats[0].holder == Holder::Vacant {
+            edits.push(Edit::MoveVacancy(seat_index));
+        }
+        edits.push(Edit::Annex(seat_index));
+        if n >= usize::from(FOUNDERS) {
+            edits.push(Edit::Remove(seat_index));
+        }
     }
     edits
 }
@@ -200,26 +217,32 @@ impl Model for Owners {
         let holder = Holder::Founder;
         vec![OwnersState {
             seats: (0..FOUNDERS).map(|owner| Seat { owner, holder }).collect(),
-            is_owned: true,
-            is_revoked: false,
-            is_stolen: false,
-            approved: None,
-            is_current: false,
-            is_unseated: false,
-            is_applied: false,
+            has_owners: true,
+            is_revocation_listed: false,
+            is_spare_stolen: false,
+            approved_edit: None,
+            is_approval_current: false,
+            has_planned_record_vacated_seat: false,
+            is_approved_edit_applied: false,
         }]
     }
 
     fn actions(&self, state: &OwnersState, events: &mut Vec<Event>) {
-        // One violation is enough, and the worlds beyond it are large.
+        // Stop at the first violation: it is enough, and the state space beyond it is large.
         if !(holds_one_seat(state) && seats_stay(state)) {
             return;
         }
-        if state.approved.is_none() {
+
+        if state.approved_edit.is_none() {
             let last = state.seats.len() - 1;
             events.extend([Edit::Add(FOUNDERS), Edit::Remove(last)].map(Event::Approve));
         }
-        for kind in [Kind::Planned, Kind::Recovery, Kind::Forced, Kind::Restart] {
+        for kind in [
+            RecordKind::Planned,
+            RecordKind::Recovery,
+            RecordKind::Forced,
+            RecordKind::Restart,
+        ] {
             events.extend(edits(state).into_iter().map(|edit| Event::Sign(kind, edit)));
         }
     }
@@ -228,49 +251,57 @@ impl Model for Owners {
         let mut state = last.clone();
         let edit = match event {
             Event::Approve(edit) => {
-                (state.approved, state.is_current) = (Some(edit), true);
+                state.approved_edit = Some(edit);
+                state.is_approval_current = true;
                 return Some(state);
             }
             Event::Sign(kind, edit) => self.allows(last, kind, edit).then_some(edit)?,
         };
+
         match edit {
-            Edit::Fill(place, holder) => state.seats[place].holder = holder,
-            Edit::MoveVacancy(place) => {
-                (state.seats[0].holder, state.seats[place].holder) =
-                    (Holder::Operator, Holder::Vacant);
+            Edit::Fill(seat_index, holder) => state.seats[seat_index].holder = holder,
+            Edit::MoveVacancy(seat_index) => {
+                state.seats[0].holder = Holder::Operator;
+                state.seats[seat_index].holder = Holder::Vacant;
             }
-            Edit::Annex(place) => state.seats[place].owner = OPERATOR,
+            Edit::Annex(seat_index) => state.seats[seat_index].owner = OPERATOR,
             Edit::Add(owner) => state.seats.push(Seat {
                 owner,
                 holder: Holder::Vacant,
             }),
-            Edit::Remove(place) => {
-                state.seats.remove(place);
+            Edit::Remove(seat_index) => {
+                state.seats.remove(seat_index);
             }
-            Edit::Revocation(is_listed) => state.is_revoked = is_listed,
-            Edit::Disown => state.is_owned = false,
+            Edit::Revocation(is_listed) => state.is_revocation_listed = is_listed,
+            Edit::Disown => state.has_owners = false,
         }
+
         let unseats = |(before, after): (&Seat, &Seat)| {
-            (before.owner, after.holder) == (after.owner, Holder::Vacant) && before != after
+            before.owner == after.owner && after.holder == Holder::Vacant && before != after
         };
-        state.is_unseated |= event == Event::Sign(Kind::Planned, edit)
+        state.has_planned_record_vacated_seat |= event == Event::Sign(RecordKind::Planned, edit)
             && last.seats.iter().zip(&state.seats).any(unseats);
-        state.is_stolen |= state.is_revoked;
-        state.is_applied |= state.approved == Some(edit);
-        state.is_current = false;
+        state.is_spare_stolen |= state.is_revocation_listed;
+        state.is_approved_edit_applied |= state.approved_edit == Some(edit);
+        state.is_approval_current = false;
+
+        // A record must leave more than two thirds of the seats occupied, enough for a quorum.
         let n = state.seats.len();
-        let occupied = state
+        let occupied_seats = state
             .seats
             .iter()
-            .filter(|seat| seat.holder != Holder::Vacant);
-        (occupied.count() > 2 * n / 3).then_some(state)
+            .filter(|seat| seat.holder != Holder::Vacant)
+            .count();
+        (occupied_seats > 2 * n / 3).then_some(state)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::always(ONE_SEAT, |_, state| holds_one_seat(state)),
             Property::always(SEATS_STAY, |_, state| seats_stay(state)),
-            Property::always(NO_VACANCY, |_, state: &OwnersState| !state.is_unseated),
+            Property::always(NO_VACANCY, |_, state: &OwnersState| {
+                !state.has_planned_record_vacated_seat
+            }),
             Property::sometimes(HEALS, |_, state: &OwnersState| {
                 state
                     .seats
@@ -278,27 +309,34 @@ impl Model for Owners {
                     .any(|seat| seat.owner != OPERATOR && seat.holder == Holder::Spare)
             }),
             Property::sometimes(VACATES, |_, state: &OwnersState| {
-                state.approved.is_none()
+                state.approved_edit.is_none()
                     && state.seats.iter().any(|seat| seat.holder == Holder::Vacant)
             }),
-            Property::sometimes(OWNERS_CHANGE, |_, state: &OwnersState| state.is_applied),
+            Property::sometimes(OWNERS_CHANGE, |_, state: &OwnersState| {
+                state.is_approved_edit_applied
+            }),
         ]
     }
 }
 
-/// Counts the seats that the operator owns, and those in which he runs the node.
+/// Returns whether the operator controls at most one seat, by owning it or by running its node.
 fn holds_one_seat(state: &OwnersState) -> bool {
-    let is_his = |seat: &&Seat| {
+    let is_controlled_by_operator = |seat: &&Seat| {
         seat.owner == OPERATOR || matches!(seat.holder, Holder::Operator | Holder::Stolen)
     };
-    state.seats.iter().filter(is_his).count() <= 1
+    state.seats.iter().filter(is_controlled_by_operator).count() <= 1
 }
 
+/// Returns whether each founder still owns its seat, apart from the one change that the owners
+/// approved.
 fn seats_stay(state: &OwnersState) -> bool {
-    let owners = match state.approved.filter(|_| state.is_applied) {
+    let owner_count = match state
+        .approved_edit
+        .filter(|_| state.is_approved_edit_applied)
+    {
         Some(Edit::Remove(_)) => FOUNDERS - 1,
         Some(_) => FOUNDERS + 1,
         None => FOUNDERS,
     };
-    state.seats.iter().map(|seat| seat.owner).eq(0..owners)
+    state.seats.iter().map(|seat| seat.owner).eq(0..owner_count)
 }

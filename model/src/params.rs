@@ -1,11 +1,14 @@
-//! Parameter records on a chain with offline keys, against a thief of the authority's key and one Byzantine validator of four.
+//! Parameter records on a chain with offline keys, against a thief of the authority's key and one
+//! Byzantine validator of four.
 //!
-//! The thief signs any parameter record at any time, and replaces the one that waits. The change delay passes for one honest
-//! validator after the other. The holders of the offline keys approve any record or none, and their approvals stay usable. The
-//! Byzantine validator proposes and votes for anything. The chain has three blocks; which records are valid in them, what they
-//! schedule and which need an approval are the product's own functions.
+//! The thief signs any parameter record at any time, and replaces the pending one. The change delay
+//! passes for one honest validator after the other. The holders of the offline keys approve any
+//! record or none, and their approvals stay usable. The Byzantine validator proposes and votes for
+//! anything. The chain has three blocks; which records are valid in them, what they schedule and
+//! which need an approval are the product's own functions.
 //!
-//! Not modelled: rounds and locks, the replacement of the authority (see [`theft`](crate::theft)), and [owners](crate::owners).
+//! Not modelled: rounds and locks, the replacement of the authority (see [`theft`](crate::theft)),
+//! and [owners](crate::owners).
 
 use std::hash::{Hash, Hasher};
 
@@ -17,28 +20,30 @@ use stateright::{Model, Property};
 
 use crate::rules::{self, Mutant};
 
-/// No record without an approval schedules another reward, fee recipient, permissions or account rules.
+/// No record without an approval schedules another reward, fee recipient, permissions or account
+/// rules.
 pub const SET_IS_APPROVED: &str = "money and permissions change only by approval";
 /// No record without an approval cancels such a change.
 pub const CANCEL_IS_APPROVED: &str = "an approved change is cancelled only by approval";
-/// All three can be changed.
+/// With approvals, the reward, the fee recipient and permissions can all be changed.
 pub const APPROVED_APPLIES: &str = "reward, fee recipient and permissions take force";
-/// The holders can cancel what they approved.
+/// The holders of the offline keys can cancel what they approved.
 pub const APPROVED_CANCELS: &str = "an approved cancellation takes force";
-/// Other parameters do not depend on the holders.
+/// Other parameters can be changed without the offline keys.
 pub const WAITING_SUFFICES: &str = "a gas limit is set without an approval";
 
-/// Validators.
-const N: usize = 4;
-/// Those that follow the rules.
-const HONEST: usize = N - 1;
-/// The last block. Values that the first block schedules for it can be cancelled in the second.
-const LAST: Height = Height(3);
+/// Number of validators.
+const VALIDATORS: usize = 4;
+/// Number of validators that follow the rules.
+const HONEST_VALIDATORS: usize = VALIDATORS - 1;
+/// Height of the last block. Values that the first block schedules for this height can be cancelled
+/// in the second block.
+const LAST_HEIGHT: Height = Height(3);
 
 /// The parameter that a record sets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Setting {
-    /// Stands for all that need no approval.
+    /// The gas limit, which stands for all parameters that need no approval.
     GasLimit,
     /// The block reward.
     Reward,
@@ -109,12 +114,12 @@ impl Record {
 
 /// The newest approval of the offline keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Approved {
-    /// There is none.
+pub enum NewestApproval {
+    /// No record has been approved.
     Nothing,
-    /// It names the record that waits.
+    /// The approval names the pending record.
     Waiting,
-    /// It names an earlier record.
+    /// The approval names an earlier record.
     Earlier,
 }
 
@@ -124,7 +129,7 @@ pub struct Schedule(pub ParamsSchedule);
 
 impl Hash for Schedule {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
-        let values = |params: ChainParams| (params.gas_limit, guarded(params));
+        let values = |params: ChainParams| (params.gas_limit, guarded_params(params));
         let next = self
             .0
             .scheduled_params
@@ -135,13 +140,13 @@ impl Hash for Schedule {
 
 /// A record that a block has carried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Carried {
+pub struct CarriedRecord {
     /// The record.
     pub record: Record,
     /// The offline keys approved this very record.
     pub is_approved: bool,
     /// The chain ends up with another reward, fee recipient or permissions than without the record.
-    pub moves_guarded: bool,
+    pub changes_guarded_params: bool,
 }
 
 /// A state of the world.
@@ -151,33 +156,37 @@ pub struct ParamsState {
     pub height: Height,
     /// The schedule as it stands for that block.
     pub schedule: Schedule,
-    /// The record that waits.
-    pub waiting: Option<Record>,
-    /// Honest validators that have known that record for the change delay.
-    pub waited: usize,
+    /// The record that is signed, but that no block carries yet.
+    pub pending_record: Option<Record>,
+    /// Number of honest validators that have known the pending record for the change delay.
+    pub validators_past_delay: usize,
     /// What the offline keys have approved.
-    pub approved: Approved,
+    pub newest_approval: NewestApproval,
     /// The record that the last event put into a block.
-    pub carried: Option<Carried>,
+    pub carried: Option<CarriedRecord>,
 }
 
 impl ParamsState {
-    fn drop_record(&mut self) {
-        (self.waiting, self.waited) = (None, 0);
-        if self.approved == Approved::Waiting {
-            self.approved = Approved::Earlier;
+    /// Drops the pending record. An approval of that record remains, as one of an earlier record.
+    fn drop_pending_record(&mut self) {
+        self.pending_record = None;
+        self.validators_past_delay = 0;
+        if self.newest_approval == NewestApproval::Waiting {
+            self.newest_approval = NewestApproval::Earlier;
         }
     }
 
-    fn add_block(&mut self, above: ParamsSchedule) {
+    /// Advances to the next height, given the schedule that results from the decided block.
+    fn add_block(&mut self, schedule_after: ParamsSchedule) {
         self.height = self.height.next();
-        self.schedule = Schedule(above.as_of(self.height));
+        self.schedule = Schedule(schedule_after.as_of(self.height));
     }
 
-    /// Returns the record that has just changed the reward, the fee recipient or permissions without an approval.
-    fn unapproved(&self) -> Option<Record> {
+    /// Returns the record that has just changed the reward, the fee recipient or permissions
+    /// without an approval.
+    fn unapproved_record(&self) -> Option<Record> {
         let carried = self.carried?;
-        (carried.moves_guarded && !carried.is_approved).then_some(carried.record)
+        (carried.changes_guarded_params && !carried.is_approved).then_some(carried.record)
     }
 }
 
@@ -186,18 +195,18 @@ impl ParamsState {
 pub enum ParamsEvent {
     /// The authority's key signs a record.
     Sign(Record),
-    /// The record that waits expires, or gives way to the next one.
+    /// The pending record expires, or gives way to the next one.
     Supersede,
     /// The change delay ends for one more honest validator.
     Wait,
-    /// The offline keys approve the record that waits.
+    /// The offline keys approve the pending record.
     Approve,
     /// A block without a record is decided.
     Pass,
     /// A block with the record is proposed, and decided if a quorum votes for it.
     Propose {
         /// Whether the proposer follows the rules.
-        is_honest: bool,
+        is_proposer_honest: bool,
     },
 }
 
@@ -206,44 +215,57 @@ pub enum ParamsEvent {
 pub struct ParamsTheft(pub Mutant);
 
 impl ParamsTheft {
-    /// Returns the schedule above a block with this change, if the block is valid and a quorum votes for it.
+    /// Returns the schedule after a block with this change, if the block is valid and a quorum
+    /// votes for it.
     fn decide(
         self,
         state: &ParamsState,
         change: &ParamsChange,
-        is_honest: bool,
+        is_proposer_honest: bool,
     ) -> Option<ParamsSchedule> {
         let mutant = self.0;
-        let is_approved = match state.approved {
-            Approved::Nothing => false,
-            Approved::Waiting => true,
-            Approved::Earlier => mutant == Mutant::ApprovalUnbound,
+        let is_approved = match state.newest_approval {
+            NewestApproval::Nothing => false,
+            NewestApproval::Waiting => true,
+            NewestApproval::Earlier => mutant == Mutant::ApprovalUnbound,
         };
-        let supporters = (0..HONEST)
-            .filter(|place| {
-                rules::votes_for_params(mutant, change, is_approved, *place < state.waited)
+
+        let supporters = (0..HONEST_VALIDATORS)
+            .filter(|validator| {
+                rules::votes_for_params(
+                    mutant,
+                    change,
+                    is_approved,
+                    *validator < state.validators_past_delay,
+                )
             })
             .count();
         let honest_votes = match mutant {
-            Mutant::ProposerTrusted => HONEST,
+            Mutant::ProposerTrusted => HONEST_VALIDATORS,
             _ => supporters,
         };
-        let is_proposed = !is_honest || supporters > 0;
-        if !is_proposed || honest_votes + (N - HONEST) < rules::quorum(N) {
+
+        // An honest validator proposes only a record that it would vote for. The Byzantine
+        // validator always votes in favour.
+        let is_proposed = !is_proposer_honest || supporters > 0;
+        let has_quorum =
+            honest_votes + (VALIDATORS - HONEST_VALIDATORS) >= rules::quorum(VALIDATORS);
+        if !is_proposed || !has_quorum {
             return None;
         }
-        let below = state.schedule.0;
-        match below.with_change(change, state.height, &GenesisOnlyParams::default()) {
+
+        let schedule_before = state.schedule.0;
+        match schedule_before.with_change(change, state.height, &GenesisOnlyParams::default()) {
             Err(ParamsFault::Approved) if mutant == Mutant::CancelUndoesApproved => {
-                Some(below.with_change_unchecked(change, state.height))
+                Some(schedule_before.with_change_unchecked(change, state.height))
             }
-            above => above.ok(),
+            schedule_after => schedule_after.ok(),
         }
     }
 }
 
 /// Returns the values that only the offline keys may change.
-fn guarded(params: ChainParams) -> (u128, [Option<[u8; 20]>; 2], bool) {
+fn guarded_params(params: ChainParams) -> (u128, [Option<[u8; 20]>; 2], bool) {
     let accounts = [params.fee_recipient, params.account_rules];
     (
         params.block_reward.0,
@@ -264,20 +286,21 @@ impl Model for ParamsTheft {
         vec![ParamsState {
             height: Height(1),
             schedule: Schedule(params.into()),
-            waiting: None,
-            waited: 0,
-            approved: Approved::Nothing,
+            pending_record: None,
+            validators_past_delay: 0,
+            newest_approval: NewestApproval::Nothing,
             carried: None,
         }]
     }
 
     fn actions(&self, state: &ParamsState, events: &mut Vec<ParamsEvent>) {
-        if state.height > LAST {
+        if state.height > LAST_HEIGHT {
             return;
         }
+
         events.push(ParamsEvent::Pass);
-        if state.waiting.is_none() {
-            for height in [None, Some(LAST)] {
+        if state.pending_record.is_none() {
+            for height in [None, Some(LAST_HEIGHT)] {
                 let sets = Setting::ALL.map(|setting| Record::Set(setting, height));
                 events.extend(sets.map(ParamsEvent::Sign));
             }
@@ -285,33 +308,38 @@ impl Model for ParamsTheft {
             events.extend(others.map(ParamsEvent::Sign));
             return;
         }
+
         events.extend([ParamsEvent::Supersede, ParamsEvent::Approve]);
-        events.extend((state.waited < HONEST).then_some(ParamsEvent::Wait));
-        events.extend([true, false].map(|is_honest| ParamsEvent::Propose { is_honest }));
+        events
+            .extend((state.validators_past_delay < HONEST_VALIDATORS).then_some(ParamsEvent::Wait));
+        events.extend(
+            [true, false].map(|is_proposer_honest| ParamsEvent::Propose { is_proposer_honest }),
+        );
     }
 
     fn next_state(&self, last: &ParamsState, event: ParamsEvent) -> Option<ParamsState> {
-        let below = last.schedule.0;
+        let schedule_before = last.schedule.0;
         let mut state = ParamsState {
             carried: None,
             ..*last
         };
         match event {
-            ParamsEvent::Sign(record) => state.waiting = Some(record),
-            ParamsEvent::Supersede => state.drop_record(),
-            ParamsEvent::Wait => state.waited += 1,
-            ParamsEvent::Approve => state.approved = Approved::Waiting,
-            ParamsEvent::Pass => state.add_block(below),
-            ParamsEvent::Propose { is_honest } => {
-                let record = last.waiting?;
-                let above = self.decide(last, &record.change(), is_honest)?;
-                state.carried = Some(Carried {
+            ParamsEvent::Sign(record) => state.pending_record = Some(record),
+            ParamsEvent::Supersede => state.drop_pending_record(),
+            ParamsEvent::Wait => state.validators_past_delay += 1,
+            ParamsEvent::Approve => state.newest_approval = NewestApproval::Waiting,
+            ParamsEvent::Pass => state.add_block(schedule_before),
+            ParamsEvent::Propose { is_proposer_honest } => {
+                let record = last.pending_record?;
+                let schedule_after = self.decide(last, &record.change(), is_proposer_honest)?;
+                state.carried = Some(CarriedRecord {
                     record,
-                    is_approved: last.approved == Approved::Waiting,
-                    moves_guarded: guarded(above.newest()) != guarded(below.newest()),
+                    is_approved: last.newest_approval == NewestApproval::Waiting,
+                    changes_guarded_params: guarded_params(schedule_after.newest())
+                        != guarded_params(schedule_before.newest()),
                 });
-                state.drop_record();
-                state.add_block(above);
+                state.drop_pending_record();
+                state.add_block(schedule_after);
             }
         }
         Some(state)
@@ -320,22 +348,23 @@ impl Model for ParamsTheft {
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::<Self>::always(SET_IS_APPROVED, |_, state| {
-                !matches!(state.unapproved(), Some(Record::Set(..)))
+                !matches!(state.unapproved_record(), Some(Record::Set(..)))
             }),
             Property::<Self>::always(CANCEL_IS_APPROVED, |_, state| {
-                matches!(state.unapproved(), None | Some(Record::Set(..)))
+                matches!(state.unapproved_record(), None | Some(Record::Set(..)))
             }),
             Property::<Self>::sometimes(APPROVED_APPLIES, |_, state| {
-                let (reward, [recipient, _], permissions) = guarded(state.schedule.0.in_force);
+                let (reward, [recipient, _], permissions) =
+                    guarded_params(state.schedule.0.in_force);
                 reward > 0 && recipient.is_some() && permissions
             }),
             Property::<Self>::sometimes(APPROVED_CANCELS, |_, state| {
                 state.carried.is_some_and(|carried| {
-                    carried.record == Record::Revoke && carried.moves_guarded
+                    carried.record == Record::Revoke && carried.changes_guarded_params
                 })
             }),
             Property::<Self>::sometimes(WAITING_SUFFICES, |_, state| {
-                state.approved == Approved::Nothing
+                state.newest_approval == NewestApproval::Nothing
                     && state.schedule.0.in_force.gas_limit != ChainParams::default().gas_limit
             }),
         ]

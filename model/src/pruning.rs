@@ -1,9 +1,13 @@
-//! One block on nodes that prune to a size budget, while registries with any store designate full copies and remove nodes.
+//! Models one block on nodes that prune to a size budget, while registries with arbitrary stores
+//! designate full copies and remove nodes. A *full copy* is a node that has promised to keep every
+//! block. A *permit* allows a node to prune.
 //!
-//! A registry may ask any node for its promise, and send a permit to any node. It knows each node only by a report, however old,
-//! and a permit may wait for any time. Pruning takes time too. Nodes crash anywhere.
+//! A registry may ask any node for that promise, and send a permit to any node. The registry knows
+//! a node only by its last report, which may be arbitrarily old. A permit may be delayed for any
+//! time, pruning takes time too, and nodes crash at any point.
 //!
-//! Not modelled: lost disks, and the node's own check of a permit against its peers, which only narrows what happens here.
+//! Not modelled: lost disks, and the node's own check of a permit against its peers, which can only
+//! rule out some of these histories.
 
 use stateright::{Model, Property};
 
@@ -23,27 +27,27 @@ const NODES: usize = 3;
 /// What a node has on its disk, or has reported of it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Disk {
-    /// The block.
-    pub holds: bool,
-    /// The promise to keep it.
-    pub promised: bool,
+    /// The node stores the block.
+    pub has_block: bool,
+    /// The node has promised to be a full copy.
+    pub has_promised: bool,
 }
 
 /// One node, and what the registry knows of it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Holder {
-    /// Its disk.
+pub struct PruningNode {
+    /// What is really on the node's disk.
     pub disk: Disk,
-    /// Its last report.
-    pub reported: Disk,
-    /// Whether the registry has designated it.
-    pub designated: bool,
-    /// Whether a permit is on its way to it.
-    pub permitted: bool,
-    /// Whether it has accepted a permit, and not yet dropped the block.
-    pub pruning: bool,
-    /// Whether its data was removed.
-    pub erased: bool,
+    /// The disk as the node last reported it to the registry.
+    pub last_report: Disk,
+    /// The registry has chosen the node to be a full copy.
+    pub is_designated: bool,
+    /// A permit is on its way to the node.
+    pub has_permit_in_flight: bool,
+    /// The node has accepted a permit, but has not dropped the block yet.
+    pub is_pruning: bool,
+    /// The node's data was removed.
+    pub is_erased: bool,
 }
 
 /// One event at one node.
@@ -51,11 +55,11 @@ pub struct Holder {
 pub enum Event {
     /// The registry designates the node.
     Designate,
-    /// The node promises.
+    /// The node promises to be a full copy.
     Promise,
     /// The node fetches the block.
     Backfill,
-    /// A heartbeat arrives.
+    /// A heartbeat reports the node's disk to the registry.
     Report,
     /// The registry sends a permit.
     Permit,
@@ -74,14 +78,18 @@ pub enum Event {
 pub struct Pruning(pub Mutant);
 
 impl Model for Pruning {
-    type State = [Holder; NODES];
+    type State = [PruningNode; NODES];
     type Action = (usize, Event);
 
     fn init_states(&self) -> Vec<Self::State> {
-        let mut holder = Holder::default();
-        holder.disk.holds = true;
+        let mut with_block = PruningNode::default();
+        with_block.disk.has_block = true;
+
         // The first node may have joined by state sync.
-        vec![[holder; NODES], [Holder::default(), holder, holder]]
+        vec![
+            [with_block; NODES],
+            [PruningNode::default(), with_block, with_block],
+        ]
     }
 
     fn actions(&self, nodes: &Self::State, actions: &mut Vec<Self::Action>) {
@@ -89,47 +97,64 @@ impl Model for Pruning {
         let events = [
             Designate, Promise, Backfill, Report, Permit, Accept, Drop, Crash, Erase,
         ];
-        let present = (0..NODES).filter(|place| !nodes[*place].erased);
-        actions.extend(present.flat_map(|place| events.map(|event| (place, event))));
+
+        let present = (0..NODES).filter(|index| !nodes[*index].is_erased);
+        actions.extend(present.flat_map(|index| events.map(|event| (index, event))));
     }
 
-    fn next_state(&self, last: &Self::State, (place, event): Self::Action) -> Option<Self::State> {
-        let (mutant, mut nodes) = (self.0, *last);
-        let enough = |counts: fn(Mutant, &Holder) -> bool| {
-            let others = (0..NODES).filter(|other| *other != place && !last[*other].erased);
-            others.filter(|other| counts(mutant, &last[*other])).count() >= COPIES
+    fn next_state(&self, last: &Self::State, (index, event): Self::Action) -> Option<Self::State> {
+        let mutant = self.0;
+        let mut nodes = *last;
+        let has_enough_other_copies = |counts_as_copy: fn(Mutant, &PruningNode) -> bool| {
+            let others = (0..NODES).filter(|other| *other != index && !last[*other].is_erased);
+            others
+                .filter(|other| counts_as_copy(mutant, &last[*other]))
+                .count()
+                >= COPIES
         };
-        let node = &mut nodes[place];
+
+        let node = &mut nodes[index];
         match event {
-            Event::Designate => node.designated = true,
+            Event::Designate => node.is_designated = true,
             Event::Promise => {
-                node.disk.promised |=
-                    node.designated && rules::may_promise_history(mutant, node.pruning);
+                node.disk.has_promised |=
+                    node.is_designated && rules::may_promise_history(mutant, node.is_pruning);
             }
-            Event::Backfill => node.disk.holds = true,
-            Event::Report => node.reported = node.disk,
+            Event::Backfill => node.disk.has_block = true,
+            Event::Report => node.last_report = node.disk,
             Event::Permit => {
-                node.permitted |= enough(|mutant, other| {
-                    let Disk { holds, promised } = other.reported;
-                    rules::counts_for_permit(mutant, other.designated, promised, holds)
+                node.has_permit_in_flight |= has_enough_other_copies(|mutant, other| {
+                    let Disk {
+                        has_block,
+                        has_promised,
+                    } = other.last_report;
+                    rules::counts_for_permit(mutant, other.is_designated, has_promised, has_block)
                 });
             }
-            Event::Accept if node.permitted => {
-                node.permitted = false;
-                node.pruning |= rules::accepts_permit(mutant, node.disk.promised);
+            Event::Accept if node.has_permit_in_flight => {
+                node.has_permit_in_flight = false;
+                node.is_pruning |= rules::accepts_permit(mutant, node.disk.has_promised);
             }
-            Event::Drop if node.pruning => (node.pruning, node.disk.holds) = (false, false),
+            Event::Drop if node.is_pruning => {
+                node.is_pruning = false;
+                node.disk.has_block = false;
+            }
             Event::Crash => {
-                node.pruning = false;
-                node.disk.promised &= mutant != Mutant::HistoryPromiseForgotten;
+                node.is_pruning = false;
+                node.disk.has_promised &= mutant != Mutant::HistoryPromiseForgotten;
             }
             Event::Erase => {
-                node.erased = enough(|mutant, other| {
-                    rules::counts_for_removal(mutant, other.reported.promised, other.reported.holds)
+                node.is_erased = has_enough_other_copies(|mutant, other| {
+                    rules::counts_for_removal(
+                        mutant,
+                        other.last_report.has_promised,
+                        other.last_report.has_block,
+                    )
                 });
             }
             Event::Accept | Event::Drop => {}
         }
+
         (nodes != *last).then_some(nodes)
     }
 
@@ -138,15 +163,17 @@ impl Model for Pruning {
             Property::<Self>::always(COPIES_REMAIN, |_, nodes| {
                 nodes
                     .iter()
-                    .filter(|node| node.disk.holds && !node.erased)
+                    .filter(|node| node.disk.has_block && !node.is_erased)
                     .count()
                     >= COPIES
             }),
             Property::<Self>::sometimes(PRUNES, |_, nodes| {
-                nodes[1..].iter().any(|node| !node.disk.holds)
+                nodes[1..].iter().any(|node| !node.disk.has_block)
             }),
             Property::<Self>::sometimes(REPLACES, |_, nodes| {
-                nodes.iter().any(|node| node.erased && node.disk.promised)
+                nodes
+                    .iter()
+                    .any(|node| node.is_erased && node.disk.has_promised)
             }),
         ]
     }

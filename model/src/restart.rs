@@ -1,16 +1,18 @@
-//! A chain that continues from a snapshot file with new validators, while the old ones may come back.
+//! A chain that continues from a snapshot file with new validators, while the old ones may come
+//! back.
 //!
-//! The old chain makes blocks above the file's one before its site is lost, and again when a quorum of its validators is back.
-//! The record of the restart is signed by the operators, or at any moment by a thief of the authority's key, and may reach every
-//! node.
+//! The old chain may decide blocks above the snapshot's block (the *base*) before its site is lost,
+//! and again once a quorum of its validators is back. The restart record is signed by the
+//! operators, or at any moment by a thief of the authority key, and may reach every node.
 //!
-//! Not modelled: a node that fetches the blocks of the new epoch, which happens only while it has decided none itself.
+//! Not modelled: a node that fetches the blocks of the new epoch, which happens only while it has
+//! decided none itself.
 
 use stateright::{Model, Property};
 
 use crate::rules::{self, Mutant, quorum};
 
-/// Old validators.
+/// The number of old validators.
 pub const MEMBERS: usize = 4;
 /// No validator leaves its chain because of the authority's signature alone.
 pub const NOBODY_LEAVES: &str = "nobody leaves a chain for a thief";
@@ -22,7 +24,7 @@ pub const CONTINUES: &str = "a lost chain continues";
 /// Who signed the record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Signer {
-    /// The operators, with their offline keys where there are such.
+    /// The operators, with their offline keys if the chain has any.
     Operators,
     /// A thief of the authority's key.
     Thief,
@@ -30,30 +32,30 @@ pub enum Signer {
 
 /// An old validator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct OldNode {
-    /// It runs.
+pub struct OldValidator {
+    /// The validator is running.
     pub is_up: bool,
-    /// Its chain has blocks above the base.
-    pub is_above: bool,
-    /// It has stopped, or follows the new epoch, because of the record.
-    pub has_left: bool,
+    /// The validator's chain has blocks above the base.
+    pub has_blocks_above_base: bool,
+    /// The restart record has made the validator stop, or follow the new epoch.
+    pub has_left_old_chain: bool,
 }
 
 /// A state of the world.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct RestartState {
     /// The old validators.
-    pub nodes: [OldNode; MEMBERS],
+    pub nodes: [OldValidator; MEMBERS],
     /// The whole site was lost once.
-    pub is_lost: bool,
-    /// The record, once signed.
-    pub record: Option<Signer>,
+    pub was_site_lost: bool,
+    /// Who signed the restart record; `None` until it is signed.
+    pub record_signer: Option<Signer>,
     /// Old validators that voted above the base in the old epoch, one bit each.
-    pub old_votes: u8,
-    /// Old validators that voted in the new epoch.
-    pub new_votes: u8,
+    pub old_epoch_voter_mask: u8,
+    /// Old validators that voted in the new epoch, one bit each.
+    pub new_epoch_voter_mask: u8,
     /// The new epoch has a block.
-    pub continues: bool,
+    pub has_new_epoch_block: bool,
 }
 
 /// One event.
@@ -87,27 +89,27 @@ impl Model for Restart {
     type Action = Event;
 
     fn init_states(&self) -> Vec<RestartState> {
-        let node = OldNode {
+        let node = OldValidator {
             is_up: true,
-            is_above: false,
-            has_left: false,
+            has_blocks_above_base: false,
+            has_left_old_chain: false,
         };
         vec![RestartState {
             nodes: [node; MEMBERS],
-            is_lost: false,
-            record: None,
-            old_votes: 0,
-            new_votes: 0,
-            continues: false,
+            was_site_lost: false,
+            record_signer: None,
+            old_epoch_voter_mask: 0,
+            new_epoch_voter_mask: 0,
+            has_new_epoch_block: false,
         }]
     }
 
     fn actions(&self, state: &RestartState, events: &mut Vec<Event>) {
         events.extend([Event::Decide, Event::Continue, Event::Sign(Signer::Thief)]);
-        if !state.is_lost {
+        if !state.was_site_lost {
             events.push(Event::Lose);
         }
-        if state.is_lost && state.nodes.iter().all(|node| !node.is_up) {
+        if state.was_site_lost && state.nodes.iter().all(|node| !node.is_up) {
             events.push(Event::Sign(Signer::Operators));
         }
         events.extend((0..MEMBERS).flat_map(|node| [Event::Return(node), Event::Hear(node)]));
@@ -117,44 +119,49 @@ impl Model for Restart {
         let mut state = last.clone();
         match event {
             Event::Lose => {
-                state.is_lost = true;
+                state.was_site_lost = true;
                 state.nodes.iter_mut().for_each(|node| node.is_up = false);
             }
             Event::Return(node) => state.nodes[node].is_up = true,
             Event::Decide => decide(&mut state),
-            Event::Sign(signer) => state.record = state.record.or(Some(signer)),
+            Event::Sign(signer) => state.record_signer = state.record_signer.or(Some(signer)),
             Event::Continue => {
-                if state.record.is_some() {
-                    state.continues = true;
-                    // The first old validator, or a copy of its key.
-                    state.new_votes = u8::from(rules::restart_names_old_validators(self.mutant));
+                if state.record_signer.is_some() {
+                    state.has_new_epoch_block = true;
+                    // If old validators may be seated, the first one votes, or a copy of its key
+                    // does.
+                    state.new_epoch_voter_mask =
+                        u8::from(rules::restart_names_old_validators(self.mutant));
                 }
             }
             Event::Hear(node) => {
-                let is_approved = self.offline_keys && state.record == Some(Signer::Operators);
+                let is_approved =
+                    self.offline_keys && state.record_signer == Some(Signer::Operators);
                 let node = &mut state.nodes[node];
-                if state.record.is_some() && node.is_up {
-                    node.has_left |= match node.is_above {
-                        true => rules::restart_stops(self.mutant, is_approved),
-                        false => rules::restart_is_followed(self.mutant, is_approved),
+                if state.record_signer.is_some() && node.is_up {
+                    node.has_left_old_chain |= if node.has_blocks_above_base {
+                        rules::restart_stops(self.mutant, is_approved)
+                    } else {
+                        rules::restart_is_followed(self.mutant, is_approved)
                     };
                 }
             }
         }
+
         (state != *last).then_some(state)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::always(NOBODY_LEAVES, |_, state: &RestartState| {
-                let is_stolen = state.record == Some(Signer::Thief);
-                !is_stolen || state.nodes.iter().all(|node| !node.has_left)
+                let is_stolen = state.record_signer == Some(Signer::Thief);
+                !is_stolen || state.nodes.iter().all(|node| !node.has_left_old_chain)
             }),
             Property::always(ONE_SIDE, |_, state: &RestartState| {
-                state.old_votes & state.new_votes == 0
+                state.old_epoch_voter_mask & state.new_epoch_voter_mask == 0
             }),
             Property::sometimes(CONTINUES, |_, state: &RestartState| {
-                state.is_lost && state.continues
+                state.was_site_lost && state.has_new_epoch_block
             }),
         ]
     }
@@ -162,14 +169,15 @@ impl Model for Restart {
 
 /// Lets the old validators decide a block, if enough of them vote.
 fn decide(state: &mut RestartState) {
-    let votes = |node: &OldNode| node.is_up && !node.has_left;
-    if state.nodes.iter().filter(|node| votes(node)).count() < quorum(MEMBERS) {
+    let is_voting = |node: &OldValidator| node.is_up && !node.has_left_old_chain;
+    if state.nodes.iter().filter(|node| is_voting(node)).count() < quorum(MEMBERS) {
         return;
     }
-    for (place, node) in state.nodes.iter_mut().enumerate() {
-        if votes(node) {
-            node.is_above = true;
-            state.old_votes |= 1 << place;
+
+    for (index, node) in state.nodes.iter_mut().enumerate() {
+        if is_voting(node) {
+            node.has_blocks_above_base = true;
+            state.old_epoch_voter_mask |= 1 << index;
         }
     }
 }

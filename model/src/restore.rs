@@ -1,17 +1,19 @@
 //! A chain that is restored up to twice from one archive and from surviving disks.
 //!
-//! Each restart makes a site with its own timeline. A site decides and archives blocks, and stops with its disks intact,
-//! replaced by old copies, or gone. An operator may ask for a restore of any height at any moment.
+//! Each restart makes a site with its own timeline. A site decides and archives blocks, and stops
+//! with its disks intact, replaced by old copies, or gone. An operator may ask for a restore of any
+//! height at any moment.
 //!
-//! Not modelled: single validators and their locks, a site that runs but does not answer (see [`restart`](crate::restart)),
-//! and a restart of which nothing survives.
+//! Not modelled: single validators and their locks, a site that runs but does not answer (see
+//! [`restart`](crate::restart)), and a restart of which nothing survives.
 
 use stateright::{Model, Property};
 
 use crate::rules::{self, Mutant};
 
-const SITES: usize = 3;
-const BLOCKS: usize = 3;
+const MAX_SITES: usize = 3;
+const MAX_BLOCKS: usize = 3;
+
 /// Two sites never run at once.
 pub const ONE_SITE: &str = "one site runs";
 /// A restore continues the latest timeline.
@@ -22,22 +24,23 @@ pub const EPOCHS_RISE: &str = "epochs rise";
 pub const ONE_BLOCK: &str = "a timeline has one block at a height";
 /// A revocation of which a copy survives stays in force.
 pub const STAYS_REVOKED: &str = "a revoked key stays revoked";
-/// A second restore goes back behind the first, and its chain continues.
+/// A second restore goes back to a lower height than the first, and its chain continues.
 pub const RESTORED_TWICE: &str = "a chain is restored twice";
 
 /// A final block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Block {
     epoch: u8,
-    revokes: bool,
+    revokes_key: bool,
 }
 
+/// One deployment of the chain, with its own timeline.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Site {
     epoch: u8,
     is_up: bool,
-    disks: Vec<Block>,
-    archive: Vec<Block>,
+    disk_blocks: Vec<Block>,
+    archived_blocks: Vec<Block>,
 }
 
 impl Site {
@@ -45,40 +48,42 @@ impl Site {
         Self {
             epoch,
             is_up: true,
-            disks: blocks.to_vec(),
-            archive: blocks.to_vec(),
+            disk_blocks: blocks.to_vec(),
+            archived_blocks: blocks.to_vec(),
         }
     }
 
+    /// Returns the blocks on the disks or those in the archive, whichever reach higher.
     fn longest_copy(&self) -> &[Block] {
-        match self.disks.len() > self.archive.len() {
-            true => &self.disks,
-            false => &self.archive,
+        if self.disk_blocks.len() > self.archived_blocks.len() {
+            &self.disk_blocks
+        } else {
+            &self.archived_blocks
         }
     }
 }
 
 fn has_revocation(blocks: &[Block]) -> bool {
-    blocks.iter().any(|block| block.revokes)
+    blocks.iter().any(|block| block.revokes_key)
 }
 
 /// A state of the world.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct RestoreState {
-    /// In the order of their creation.
+    /// The sites, in the order of their creation.
     sites: Vec<Site>,
-    /// A restore has continued another site than the latest.
-    has_revived: bool,
+    /// A restore has continued a site other than the latest.
+    has_revived_abandoned_site: bool,
 }
 
 /// One event. Sites are named by their index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// A site decides a block, with a revocation or without.
+    /// A site decides a block. The flag says whether the block revokes a key.
     Decide(usize, bool),
     /// A site archives its blocks.
     Archive(usize),
-    /// A site stops, and so many blocks remain on its disks.
+    /// A site stops. The second number is how many blocks remain on its disks.
     Stop(usize, usize),
     /// A restore starts the surviving disks.
     Start,
@@ -91,13 +96,15 @@ pub enum Event {
 pub struct Restore(pub Mutant);
 
 impl Restore {
-    /// Returns the site whose chain a restore continues.
-    fn source(&self, state: &mut RestoreState) -> Option<usize> {
+    /// Returns the index of the site whose chain a restore continues, and notes in `state` if that
+    /// site is not the latest.
+    fn choose_source(&self, state: &mut RestoreState) -> Option<usize> {
         let sites = state.sites.iter().enumerate();
         let (best, _) = sites.max_by_key(|(_, site)| {
             rules::rank_of_copy(self.0, site.epoch, site.longest_copy().len())
         })?;
-        state.has_revived |= best + 1 < state.sites.len();
+
+        state.has_revived_abandoned_site |= best + 1 < state.sites.len();
         Some(best)
     }
 }
@@ -109,11 +116,11 @@ impl Model for Restore {
     fn init_states(&self) -> Vec<RestoreState> {
         let first = Block {
             epoch: 0,
-            revokes: false,
+            revokes_key: false,
         };
         vec![RestoreState {
             sites: vec![Site::new(0, &[first])],
-            has_revived: false,
+            has_revived_abandoned_site: false,
         }]
     }
 
@@ -124,59 +131,68 @@ impl Model for Restore {
             .enumerate()
             .filter(|(_, site)| site.is_up)
         {
-            let head = site.disks.len();
-            if head < BLOCKS {
+            let head = site.disk_blocks.len();
+            if head < MAX_BLOCKS {
                 events.push(Event::Decide(index, false));
             }
-            // Block 2 has heights to restore on both sides.
+            // Only block 2 may revoke a key, because it has a restorable height on either side.
             if head == 1 {
                 events.push(Event::Decide(index, true));
             }
             events.push(Event::Archive(index));
             events.extend((0..=head).map(|kept| Event::Stop(index, kept)));
         }
+
         events.push(Event::Start);
-        if state.sites.len() < SITES {
-            events.extend((1..=BLOCKS).map(Event::Restart));
+        if state.sites.len() < MAX_SITES {
+            events.extend((1..=MAX_BLOCKS).map(Event::Restart));
         }
     }
 
     fn next_state(&self, last: &RestoreState, event: Event) -> Option<RestoreState> {
         let mut state = last.clone();
         match event {
-            Event::Decide(index, revokes) => {
+            Event::Decide(index, revokes_key) => {
                 let epoch = last.sites[index].epoch;
-                state.sites[index].disks.push(Block { epoch, revokes });
+                state.sites[index]
+                    .disk_blocks
+                    .push(Block { epoch, revokes_key });
             }
             Event::Archive(index) => {
                 let site = &mut state.sites[index];
-                let new = site.disks.get(site.archive.len()..)?;
-                site.archive.extend_from_slice(new);
+                let unarchived = site.disk_blocks.get(site.archived_blocks.len()..)?;
+                site.archived_blocks.extend_from_slice(unarchived);
             }
             Event::Stop(index, kept) => {
                 state.sites[index].is_up = false;
-                state.sites[index].disks.truncate(kept);
+                state.sites[index].disk_blocks.truncate(kept);
             }
             Event::Start => {
-                let source = self.source(&mut state)?;
+                let source = self.choose_source(&mut state)?;
                 let site = &mut state.sites[source];
-                if !rules::disks_may_start(self.0, site.disks.len(), site.archive.len()) {
+                if !rules::disks_may_start(
+                    self.0,
+                    site.disk_blocks.len(),
+                    site.archived_blocks.len(),
+                ) {
                     return None;
                 }
                 site.is_up = true;
             }
             Event::Restart(height) => {
-                let source = &last.sites[self.source(&mut state)?];
+                let source = &last.sites[self.choose_source(&mut state)?];
                 let (kept, dropped) = source.longest_copy().split_at_checked(height)?;
-                let answers = last.sites.iter().any(|site| site.is_up);
-                if !rules::restore_may_restart(self.0, answers, has_revocation(dropped)) {
+                let old_site_answers = last.sites.iter().any(|site| site.is_up);
+                if !rules::restore_may_restart(self.0, old_site_answers, has_revocation(dropped)) {
                     return None;
                 }
-                let highest = last.sites.iter().map(|site| site.epoch).max()?;
-                let epoch = rules::epoch_of_restore(self.0, kept.last()?.epoch, highest);
+
+                let highest_epoch = last.sites.iter().map(|site| site.epoch).max()?;
+                let epoch = rules::epoch_of_restore(self.0, kept.last()?.epoch, highest_epoch);
                 state.sites.push(Site::new(epoch, kept));
             }
         }
+
         (state != *last).then_some(state)
     }
 
@@ -186,16 +202,18 @@ impl Model for Restore {
                 state.sites.iter().filter(|site| site.is_up).count() <= 1
             }),
             Property::always(STAYS_ABANDONED, |_, state: &RestoreState| {
-                !state.has_revived
+                !state.has_revived_abandoned_site
             }),
             Property::always(EPOCHS_RISE, |_, state: &RestoreState| {
                 state.sites.is_sorted_by(|a, b| a.epoch < b.epoch)
             }),
             Property::always(ONE_BLOCK, |_, state: &RestoreState| {
-                state
-                    .sites
-                    .iter()
-                    .all(|site| site.disks.iter().zip(&site.archive).all(|(a, b)| a == b))
+                state.sites.iter().all(|site| {
+                    site.disk_blocks
+                        .iter()
+                        .zip(&site.archived_blocks)
+                        .all(|(on_disk, archived)| on_disk == archived)
+                })
             }),
             Property::always(STAYS_REVOKED, |_, state: &RestoreState| {
                 state
@@ -204,7 +222,7 @@ impl Model for Restore {
             }),
             Property::sometimes(RESTORED_TWICE, |_, state: &RestoreState| {
                 let epochs = |site: &Site| {
-                    site.archive
+                    site.archived_blocks
                         .iter()
                         .map(|block| block.epoch)
                         .collect::<Vec<u8>>()

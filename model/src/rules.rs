@@ -1,7 +1,11 @@
 //! The rules of recovery as functions, each beside the mutants that break it.
 //!
-//! The model uses only these functions to decide whether a node or the registry may take a step, so a mutant is one
-//! rule changed in one place.
+//! The model uses only these functions to decide whether a node or the registry may take a step, so
+//! a mutant is one rule changed in one place.
+//!
+//! In formulas, `n` is the size of the validator set, `q` its quorum, and `s` the number of members
+//! that have sealed or answered. A *start* is one run of a registry on its store, and a node has
+//! *met* a start once it has accepted it.
 
 use axolotl_common::{
     KeyPair, OfflineKeys, ParamsChange, QuorumRule, membership::SeatChangeCounts,
@@ -14,9 +18,9 @@ use crate::state::{Lock, Value};
 pub enum Mutant {
     /// No rule is broken.
     None,
-    /// `s + q > n` weakened by one.
+    /// The recovery condition `s + q > n` is weakened by one.
     WeakCondition,
-    /// The condition for crashes, where a member may be byzantine.
+    /// The recovery condition for crash faults is used although a member may be byzantine.
     LiarsTrusted,
     /// A sealed node still precommits.
     LeakingSeal,
@@ -51,21 +55,23 @@ pub enum Mutant {
     NoBallots,
     /// A staged block is appended to the block log at once, and stays there.
     StagedInBlockLog,
-    /// A process whose store has a newer ballot signs the draft that was acknowledged under its own.
+    /// A process signs the draft that was acknowledged under its own ballot, although its store has
+    /// a newer ballot.
     OldBallotSigned,
     /// The record is sent by the registry before it is on disk.
     RecordNotDurable,
-    /// A take-over at `2s > n`.
+    /// A take-over needs answers from a simple majority only (`2s > n`).
     TakeOverByMajority,
     /// A take-over that ignores the draft that was staged before.
     TakeOverAnew,
     /// A take-over that needs no quorum of a planned epoch in flight.
     TakeOverOfOneEpoch,
-    /// A take-over that had its quorum once, and needs only as many members as any recovery after its restart.
+    /// A take-over that once had a quorum needs, after its restart, only as many members as any
+    /// recovery.
     TakeOverOnce,
     /// Starts of the registry are compared by their counter, not by the list of starts.
     CounterCompared,
-    /// A start that fewer than a quorum of members have met recovers.
+    /// A registry start runs a recovery although fewer than a quorum of members have met it.
     UnmetStart,
     /// A start recovers although the lease names a ballot that its store does not know.
     NewerStoreIgnored,
@@ -87,7 +93,7 @@ pub enum Mutant {
     SeatedNodeRemoved,
     /// The registry erases data without storing that intent.
     ErasureNotStored,
-    /// A stop that the predecessor ordered counts as a person's.
+    /// A stop that the previous registry start ordered is treated as if a person had ordered it.
     LateStopObeyed,
     /// An instance of an earlier generation takes the place of the one on record.
     StaleInstanceAdopted,
@@ -97,7 +103,7 @@ pub enum Mutant {
     NoVeto,
     /// A connection that times out counts as an exit.
     SilenceIsExit,
-    /// A connection that closes is an exit at once.
+    /// A connection that closes counts as an exit immediately.
     ExitsAtOnce,
     /// A member counts as exited although it was heard through others afterwards.
     RelayedCountsAsExited,
@@ -115,7 +121,7 @@ pub enum Mutant {
     HeartbeatReplayed,
     /// Blocks stay rare although a heartbeat is missed.
     MissedHeartbeatStaysIdle,
-    /// Validators vote for changes that an authority signed which the offline keys have replaced, and obey it.
+    /// Validators obey an authority that the offline keys have replaced, and vote for its changes.
     ReplacedObeyed,
     /// A seat is given to a key that did not accept it.
     SeatNotAccepted,
@@ -127,23 +133,25 @@ pub enum Mutant {
     ChangeDelayIgnored,
     /// A number may be as far above the last one as its signer wants.
     NumbersJump,
-    /// A node judges the changes in blocks that a quorum has decided.
+    /// A node applies its voting rules to changes in blocks that a quorum has already decided.
     DecidedJudged,
     /// A record that contradicts a chain ends the process, whatever else is wrong with the record.
     ConflictFirst,
-    /// The authority's signature is enough to accept a loss of data, although there are offline keys.
+    /// The authority's signature is enough to accept a loss of data, although there are offline
+    /// keys.
     LossNotApproved,
     /// A forced record needs no sealed member.
     ForcedUnfounded,
-    /// Nodes follow a restart for which the authority alone answers.
+    /// Nodes follow a restart that only the authority has signed.
     RestartAlone,
-    /// A restart for which the authority alone answers stops the nodes of a chain that goes on.
+    /// A restart that only the authority has signed stops the nodes of a chain that continues.
     RestartStops,
     /// A restart may name earlier validators.
     OldValidatorsReturn,
     /// A restore takes the highest copy, whatever its timeline.
     RankedByHeight,
-    /// The epoch of a restore is only above that of its block.
+    /// A restore picks an epoch just above that of its block, and ignores the epochs of other
+    /// copies.
     ArchivedEpochsIgnored,
     /// A restore restarts a chain whose old site answers.
     OldSiteIgnored,
@@ -199,7 +207,7 @@ pub enum Mutant {
     AppointeeIgnoresDraft,
     /// Validators judge a recovery by `crash`, although the owners chose `byzantine`.
     FaultModelIgnored,
-    /// Under `byzantine`, validators demand only the survivors that an honest registry needs.
+    /// Under `byzantine`, validators demand only as many survivors as an honest registry needs.
     MarginSuffices,
     /// Under `byzantine`, a validator acknowledges a second draft.
     SecondDraftStaged,
@@ -217,11 +225,12 @@ pub enum Mutant {
     ProposerTrusted,
     /// Half of the offline keys decide.
     ThresholdOfHalf,
-    /// A signer does not look at what it has signed before.
+    /// A signer does not check what it has signed before.
     SignerStateless,
     /// A signature leaves its signer before the decision is on disk.
     SignedBeforeStored,
-    /// A node counts for a permit to prune once it is designated as a full copy, before it has promised.
+    /// A node counts for a permit to prune once it is designated as a full copy, before it has
+    /// promised.
     PromiseNotAwaited,
     /// A full copy counts for a permit to prune while it lacks the block.
     PartialCopyCounts,
@@ -254,35 +263,35 @@ pub const fn quorum(n: usize) -> usize {
     QuorumRule::Byzantine.quorum(n)
 }
 
-/// Returns the smallest number of members that shares one with every quorum: `n - q + 1`.
+/// Returns the size of the smallest set of members that intersects every quorum: `n - q + 1`.
 pub const fn fewest_survivors(n: usize) -> usize {
     n - quorum(n) + 1
 }
 
-/// Returns whether `s` sealed members of `n` know of everything that their epoch ever finalises, though `liars` of
-/// them may lie: `s + q > n + liars`.
-pub const fn condition_holds(mutant: Mutant, s: usize, n: usize, liars: usize) -> bool {
+/// Returns whether the recovery condition `s + q > n + liars` holds. If it does, the `sealed`
+/// members know of every block that their epoch can ever finalise, even if `liars` of them lie.
+pub const fn condition_holds(mutant: Mutant, sealed: usize, n: usize, liars: usize) -> bool {
     match mutant {
-        Mutant::WeakCondition => s + quorum(n) >= n + liars,
-        Mutant::LiarsTrusted => s + quorum(n) > n,
-        _ => s + quorum(n) > n + liars,
+        Mutant::WeakCondition => sealed + quorum(n) >= n + liars,
+        Mutant::LiarsTrusted => sealed + quorum(n) > n,
+        _ => sealed + quorum(n) > n + liars,
     }
 }
 
-/// Returns whether the core of `epoch` still takes input on a node that sealed `sealed` epochs (1 is epoch 0 alone, 2
-/// both).
+/// Returns whether a node's consensus core for `epoch` still takes input. `sealed` is the number of
+/// epochs that the node has sealed: 1 for epoch 0 alone, 2 for both.
 pub fn core_is_open(mutant: Mutant, sealed: u8, epoch: u8) -> bool {
     sealed <= epoch || mutant == Mutant::LeakingSeal
 }
 
-/// Returns whether a node does not seal, for a chain that is alive: it reaches `unsealed` members of `n` that are not
-/// sealed, itself included.
+/// Returns whether a node refuses to seal because the chain is alive. `unsealed` is the number of
+/// unsealed members that the node reaches, itself included.
 pub fn seal_is_vetoed(mutant: Mutant, unsealed: usize, n: usize) -> bool {
     unsealed >= quorum(n) && mutant != Mutant::NoVeto
 }
 
-/// Returns whether the dry run lets anybody seal: the condition holds for the members reached, and they reach the new
-/// set's quorum together with the synced learners.
+/// Returns whether the dry run of a recovery allows members to seal. The reached members must meet
+/// the recovery condition and, together with the synced learners, make a quorum of the new set.
 pub fn dry_run_passes(
     mutant: Mutant,
     reached: usize,
@@ -290,27 +299,30 @@ pub fn dry_run_passes(
     learners: usize,
     n: usize,
 ) -> bool {
-    let idle = match mutant {
+    let idle_members = match mutant {
         Mutant::IdleMembersCount => unreached,
         _ => 0,
     };
-    condition_holds(mutant, reached, n, 0) && reached + learners + idle >= quorum(n)
+    condition_holds(mutant, reached, n, 0) && reached + learners + idle_members >= quorum(n)
 }
 
-/// Returns whether a member votes, given what happened to its volume: wiped, it has another volume than the record
-/// names; rolled back, the others hold votes or a seal of it that its disk lacks.
+/// Returns whether a member votes, given what happened to its volume.
+///
+/// A wiped volume is not the one that the epoch record names. A volume that was rolled back may
+/// lack votes or a seal that other nodes have seen.
 pub fn volume_votes(mutant: Mutant, wiped: bool, votes_lost: bool, seal_lost: bool) -> bool {
-    (!wiped || mutant == Mutant::WipedVotes)
-        && !votes_lost
-        && (!seal_lost || mutant == Mutant::SealsNotAsked)
+    let is_named_volume = !wiped || mutant == Mutant::WipedVotes;
+    let remembers_seal = !seal_lost || mutant == Mutant::SealsNotAsked;
+    is_named_volume && !votes_lost && remembers_seal
 }
 
-/// Returns whether a member with that volume answers a seal request.
+/// Returns whether a member answers a seal request, given whether its volume was wiped.
 pub fn volume_seals(mutant: Mutant, wiped: bool) -> bool {
     !wiped || mutant == Mutant::WipedCounts
 }
 
-/// Returns whether a statement is used, given that others saw votes of its author that it omits.
+/// Returns whether a statement is used. A statement is `stale` if it omits votes of its author that
+/// other nodes have seen.
 pub fn statement_counts(mutant: Mutant, stale: bool) -> bool {
     !stale || mutant == Mutant::StaleStatement
 }
@@ -340,7 +352,7 @@ pub fn takes_directive(mutant: Mutant, promised: u8, ballot: u8) -> bool {
 
 /// Acknowledgements of a draft.
 #[derive(Clone, Copy, Debug)]
-pub struct Acknowledged {
+pub struct AcknowledgementCounts {
     /// Members of the new set that have acknowledged.
     pub new_members: usize,
     /// Members of the new set that have not acknowledged.
@@ -349,34 +361,41 @@ pub struct Acknowledged {
     pub old_members: usize,
 }
 
-/// Returns whether the record may be signed: a quorum of the new set holds the draft, so a loss in the new epoch
-/// leaves one that does, and so do enough old members that every take-over meets one of them.
-pub fn may_sign(mutant: Mutant, by: Acknowledged, n: usize) -> bool {
-    let live = match mutant {
+/// Returns whether a draft has enough acknowledgements to be signed as a record.
+///
+/// A quorum of the new set must hold the draft, so that a loss in the new epoch leaves a member
+/// that has it. Enough old members must hold the draft too, so that every take-over meets one of
+/// them.
+pub fn may_sign(mutant: Mutant, acks: AcknowledgementCounts, n: usize) -> bool {
+    let live_members = match mutant {
         Mutant::RecordBeforeStaging => return true,
-        Mutant::IdleMembersCount => by.new_members + by.idle_members,
-        _ => by.new_members,
+        Mutant::IdleMembersCount => acks.new_members + acks.idle_members,
+        _ => acks.new_members,
     };
-    let old = by.old_members >= fewest_survivors(n) || mutant == Mutant::AcksOfLearners;
-    live >= quorum(n) && old
+
+    let has_enough_old_members =
+        acks.old_members >= fewest_survivors(n) || mutant == Mutant::AcksOfLearners;
+    live_members >= quorum(n) && has_enough_old_members
 }
 
-/// Returns whether a draft of `ballot` may be signed when the store's newest ballot is `current`: the two are
-/// compared in the transaction that writes the record.
+/// Returns whether a draft of `ballot` may be signed when the store's newest ballot is `current`:
+/// the two are compared in the transaction that writes the record.
 pub fn may_sign_under(mutant: Mutant, current: u8, ballot: u8) -> bool {
     ballot == current || mutant == Mutant::OldBallotSigned
 }
 
-/// Returns whether `s` members are enough for a registry that does not know the earlier directives.
+/// Returns whether `answers` from members are enough for a registry that does not know the earlier
+/// directives.
 ///
-/// The condition applies to each epoch that may have a draft, and to the members that answered this start. `earlier`
-/// are the members that answered an earlier start of the same take-over, but not yet this one.
-pub fn may_take_over(mutant: Mutant, s: usize, earlier: usize, n: usize) -> bool {
+/// The condition applies to each epoch that may have a draft, and counts only the members that
+/// answered this start. `earlier_answers` counts the members that answered an earlier start of the
+/// same take-over, but not yet this one.
+pub fn may_take_over(mutant: Mutant, answers: usize, earlier_answers: usize, n: usize) -> bool {
     match mutant {
-        Mutant::TakeOverByMajority => 2 * s > n,
-        Mutant::TakeOverBySurvivors => s >= fewest_survivors(n),
-        Mutant::TakeOverOnce => s + earlier >= quorum(n),
-        _ => s >= quorum(n),
+        Mutant::TakeOverByMajority => 2 * answers > n,
+        Mutant::TakeOverBySurvivors => answers >= fewest_survivors(n),
+        Mutant::TakeOverOnce => answers + earlier_answers >= quorum(n),
+        _ => answers >= quorum(n),
     }
 }
 
@@ -385,25 +404,31 @@ pub fn take_over_asks_planned_epoch(mutant: Mutant) -> bool {
     mutant != Mutant::TakeOverOfOneEpoch
 }
 
-/// Returns whether a node that has met a start accepts another one, whose list of starts holds the one met or not,
-/// and whose counter is higher or not.
-pub fn accepts_start(mutant: Mutant, list_holds_it: bool, counter_is_higher: bool) -> bool {
+/// Returns whether a node that has met one registry start accepts another. `lists_met_start` says
+/// whether the new start's list of starts includes the one that the node has met.
+pub fn accepts_start(mutant: Mutant, lists_met_start: bool, counter_is_higher: bool) -> bool {
     match mutant {
         Mutant::CounterCompared => counter_is_higher,
-        _ => list_holds_it,
+        _ => lists_met_start,
     }
 }
 
-/// Returns whether a start of the registry may recover with fewer than a quorum: a quorum of members has met it, and
-/// none of those has answered a ballot that its store does not know.
-pub fn start_is_enrolled(mutant: Mutant, met: usize, foreign_ballots: bool, n: usize) -> bool {
-    mutant == Mutant::UnmetStart || (met >= quorum(n) && !foreign_ballots)
+/// Returns whether a registry start may recover with fewer than a quorum. A quorum of members must
+/// have met the start, and none of them may have answered a *foreign* ballot: one that the start's
+/// store does not know.
+pub fn start_is_enrolled(
+    mutant: Mutant,
+    members_met: usize,
+    has_foreign_ballots: bool,
+    n: usize,
+) -> bool {
+    mutant == Mutant::UnmetStart || (members_met >= quorum(n) && !has_foreign_ballots)
 }
 
-/// Returns whether a registry may have the lease name its ballot, which then sends directives: its store must know the
-/// ballot that was named before.
-pub fn may_be_named(mutant: Mutant, knows_last: bool) -> bool {
-    knows_last || mutant == Mutant::NewerStoreIgnored
+/// Returns whether the lease may name a registry's ballot, which lets that registry send
+/// directives. The registry's store must know the ballot that the lease named before.
+pub fn may_be_named(mutant: Mutant, knows_last_ballot: bool) -> bool {
+    knows_last_ballot || mutant == Mutant::NewerStoreIgnored
 }
 
 /// What one validator knows about a planned record before it votes for the block with it.
@@ -413,13 +438,15 @@ pub struct ChangeFacts {
     pub seats: SeatChangeCounts,
     /// Each node that gains a seat has accepted it.
     pub is_accepted: bool,
-    /// The offline keys have replaced the authority that signed the record, and this validator knows it.
+    /// The offline keys have replaced the authority that signed the record, and this validator
+    /// knows it.
     pub is_replaced: bool,
     /// The record has been known for the change delay.
     pub has_waited: bool,
 }
 
-/// Returns whether a validator votes for a change. Which changes need no delay is the product's own function.
+/// Returns whether a validator votes for a change of seats. The product's own function decides
+/// which changes need no delay.
 pub fn votes_for_change(mutant: Mutant, facts: ChangeFacts) -> bool {
     let seats = match mutant {
         Mutant::SilenceNotAsked => SeatChangeCounts {
@@ -432,14 +459,16 @@ pub fn votes_for_change(mutant: Mutant, facts: ChangeFacts) -> bool {
         },
         _ => facts.seats,
     };
-    let in_time = seats.is_immediate() || facts.has_waited || mutant == Mutant::ChangeDelayIgnored;
+
+    let is_delay_satisfied =
+        seats.is_immediate() || facts.has_waited || mutant == Mutant::ChangeDelayIgnored;
     obeys(mutant, facts.is_replaced)
         && (facts.is_accepted || mutant == Mutant::SeatNotAccepted)
-        && in_time
+        && is_delay_satisfied
 }
 
-/// Returns whether a validator of a chain with offline keys votes for a parameter record. Which records need their approval is
-/// the product's own function.
+/// Returns whether a validator of a chain with offline keys votes for a parameter record. The
+/// product's own function decides which records need the approval of those keys.
 pub fn votes_for_params(
     mutant: Mutant,
     change: &ParamsChange,
@@ -458,40 +487,42 @@ pub fn votes_for_params(
         Mutant::WaitingRevokes => *change == ParamsChange::Revoke,
         _ => false,
     };
-    let may_wait = is_exempt || !change.needs_approval();
-    is_approved || (may_wait && (has_waited || *change == ParamsChange::Cancel))
+
+    let needs_no_approval = is_exempt || !change.needs_approval();
+    is_approved || (needs_no_approval && (has_waited || *change == ParamsChange::Cancel))
 }
 
-/// Returns whether a node obeys an authority that was replaced, as far as the node knows, or was not.
+/// Returns whether a node obeys an authority, given whether the node knows it to be replaced.
 pub fn obeys(mutant: Mutant, is_replaced: bool) -> bool {
     !is_replaced || mutant == Mutant::ReplacedObeyed
 }
 
-/// Returns whether a record may have the greatest number that there is.
+/// Returns whether a record may have the highest possible number, which leaves none for a
+/// successor.
 pub fn number_may_jump(mutant: Mutant) -> bool {
     mutant == Mutant::NumbersJump
 }
 
-/// Returns whether a node appends a decided block that changes the validators, given whether it would vote for the
-/// change now.
+/// Returns whether a node appends a decided block that changes the validators, given whether it
+/// would vote for the change now.
 pub fn follows(mutant: Mutant, would_vote: bool) -> bool {
     would_vote || mutant != Mutant::DecidedJudged
 }
 
 /// Returns whether a record that contradicts a node's chain stops the node.
-pub fn conflict_stops(mutant: Mutant, is_founded: bool) -> bool {
-    (is_founded && mutant != Mutant::ConflictIgnored) || mutant == Mutant::ConflictFirst
+pub fn conflict_stops(mutant: Mutant, is_record_valid: bool) -> bool {
+    (is_record_valid && mutant != Mutant::ConflictIgnored) || mutant == Mutant::ConflictFirst
 }
 
-/// Returns whether a node continues from a forced record: an old member has sealed and staged it, and the holders of
-/// the offline keys accept the loss, where there are such keys.
+/// Returns whether a node continues from a forced record. An old member must have sealed and staged
+/// the record, and the holders of the offline keys, if there are any, must accept the loss.
 pub fn takes_forced(mutant: Mutant, has_sealed_member: bool, is_approved: bool) -> bool {
     (has_sealed_member || mutant == Mutant::ForcedUnfounded)
         && (is_approved || mutant == Mutant::LossNotApproved)
 }
 
-/// Returns whether a node whose chain ends at the base follows a restart that somebody sends it, given whether holders of
-/// offline keys approved it.
+/// Returns whether a node whose chain ends at the base follows a restart that somebody sends it,
+/// given whether holders of offline keys approved it.
 pub fn restart_is_followed(mutant: Mutant, is_approved: bool) -> bool {
     is_approved || mutant == Mutant::RestartAlone
 }
@@ -506,7 +537,7 @@ pub fn restart_names_old_validators(mutant: Mutant) -> bool {
     mutant == Mutant::OldValidatorsReturn
 }
 
-/// Orders the copies from which a chain can be restored.
+/// Returns the rank of a copy of the chain. A restore continues the copy with the highest rank.
 pub fn rank_of_copy(mutant: Mutant, timeline: u8, height: usize) -> (u8, usize) {
     match mutant {
         Mutant::RankedByHeight => (0, height),
@@ -514,7 +545,8 @@ pub fn rank_of_copy(mutant: Mutant, timeline: u8, height: usize) -> (u8, usize) 
     }
 }
 
-/// Returns whether a restore starts disks with so many blocks, a locked one included.
+/// Returns whether a restore may start disks that hold `blocks` blocks, a locked one included, when
+/// the archive holds `archived` blocks.
 pub fn disks_may_start(mutant: Mutant, blocks: usize, archived: usize) -> bool {
     blocks >= archived || (blocks > 0 && mutant == Mutant::StaleDisksStart)
 }
@@ -525,20 +557,22 @@ pub fn restore_may_restart(mutant: Mutant, old_site_answers: bool, drops_revocat
         && (!drops_revocation || mutant == Mutant::RestoredBeforeRevocation)
 }
 
-/// Returns the epoch of that restart, given that of its block and the highest of any copy.
-pub fn epoch_of_restore(mutant: Mutant, of_block: u8, highest: u8) -> u8 {
+/// Returns the epoch in which a restore restarts the chain, given the epoch of the restored block
+/// and the highest epoch of any copy.
+pub fn epoch_of_restore(mutant: Mutant, epoch_of_block: u8, highest_epoch: u8) -> u8 {
     match mutant {
-        Mutant::ArchivedEpochsIgnored => of_block + 1,
-        _ => highest + 1,
+        Mutant::ArchivedEpochsIgnored => epoch_of_block + 1,
+        _ => highest_epoch + 1,
     }
 }
 
-/// Returns whether the owners of `approving` of `n` seats may change the shares.
+/// Returns whether owners who hold `approving` of the `n` seats may change the owners' shares.
 pub fn owners_consent(mutant: Mutant, approving: usize, n: usize) -> bool {
     3 * approving > 2 * n || (mutant == Mutant::OneOwnerDecides && approving > 0)
 }
 
-/// Returns whether a genesis may ask for `threshold` of `keys` offline keys, by the product's own check.
+/// Returns whether a genesis may ask for `threshold` of `keys` offline keys, by the product's own
+/// check.
 pub fn threshold_is_valid(mutant: Mutant, threshold: usize, keys: usize) -> bool {
     let key = |seed| KeyPair::from_seed(&[seed; 32]).public();
     let offline = OfflineKeys {
@@ -548,30 +582,35 @@ pub fn threshold_is_valid(mutant: Mutant, threshold: usize, keys: usize) -> bool
     offline.check().is_ok() || (mutant == Mutant::ThresholdOfHalf && 2 * threshold == keys)
 }
 
-/// Returns whether a signer accepts a decision, given whether its disk holds another one of that number.
-pub fn signer_accepts(mutant: Mutant, holds_another: bool) -> bool {
-    !holds_another || mutant == Mutant::SignerStateless
+/// Returns whether a signer accepts a decision, given whether its disk holds another one of that
+/// number.
+pub fn signer_accepts(mutant: Mutant, has_stored_another: bool) -> bool {
+    !has_stored_another || mutant == Mutant::SignerStateless
 }
 
-/// Returns whether a signature may leave its signer, given whether the decision is on the signer's disk.
+/// Returns whether a signature may leave its signer, given whether the decision is on the signer's
+/// disk.
 pub fn signature_may_leave(mutant: Mutant, is_stored: bool) -> bool {
     is_stored || mutant == Mutant::SignedBeforeStored
 }
 
-/// Returns whether a node counts for a permit to prune a block, given its designation and what it has reported.
+/// Returns whether a node counts for a permit to prune a block, given its designation and what it
+/// has reported.
 pub fn counts_for_permit(
     mutant: Mutant,
     is_designated: bool,
     has_promised: bool,
-    holds: bool,
+    has_block: bool,
 ) -> bool {
-    let is_bound = has_promised || (is_designated && mutant == Mutant::PromiseNotAwaited);
-    is_bound && (holds || mutant == Mutant::PartialCopyCounts)
+    let counts_as_full_copy =
+        has_promised || (is_designated && mutant == Mutant::PromiseNotAwaited);
+    counts_as_full_copy && (has_block || mutant == Mutant::PartialCopyCounts)
 }
 
-/// Returns whether a node at its size budget counts as a copy of a block whose holder is to be removed.
-pub fn counts_for_removal(mutant: Mutant, has_promised: bool, holds: bool) -> bool {
-    holds && (has_promised || mutant == Mutant::PruningCopyCounts)
+/// Returns whether a node at its size budget counts as a copy of a block whose holder is to be
+/// removed.
+pub fn counts_for_removal(mutant: Mutant, has_promised: bool, has_block: bool) -> bool {
+    has_block && (has_promised || mutant == Mutant::PruningCopyCounts)
 }
 
 /// Returns whether a node prunes by a permit, given whether it has promised to be a full copy.
@@ -589,27 +628,35 @@ pub fn promises(mutant: Mutant, is_vetoed: bool) -> bool {
     !is_vetoed || mutant == Mutant::PromisedBeforeVeto
 }
 
-/// Returns whether a node accepts a take-over under offline keys, given whether it comes with a newer appointment.
+/// Returns whether a node accepts a take-over under offline keys, given whether it comes with a
+/// newer appointment.
 pub fn take_over_is_accepted(mutant: Mutant, is_appointed: bool) -> bool {
     is_appointed || mutant == Mutant::TakeOverUnappointed
 }
 
-/// Returns whether a node accepts the counter of a start: the bound is that of its generation, not one step above the last
-/// start.
-pub fn start_is_bounded(mutant: Mutant, counter: u8, of_generation: u8, above_last: u8) -> bool {
+/// Returns whether a node accepts the counter of a registry start. The limit follows from the
+/// start's generation, and does not rise with each start as `last_start_bound` does.
+pub fn start_is_bounded(
+    mutant: Mutant,
+    counter: u8,
+    generation_bound: u8,
+    last_start_bound: u8,
+) -> bool {
     match mutant {
         Mutant::NumbersJump => true,
-        Mutant::StartsRatchet => counter <= above_last,
-        _ => counter <= of_generation,
+        Mutant::StartsRatchet => counter <= last_start_bound,
+        _ => counter <= generation_bound,
     }
 }
 
-/// Returns whether a node's report of the next epoch counts, given whether the node has a seat in the store's epoch.
+/// Returns whether a node's report of the next epoch counts, given whether the node has a seat in
+/// the store's epoch.
 pub fn report_counts(mutant: Mutant, has_seat: bool) -> bool {
     has_seat || mutant == Mutant::ReportBelieved
 }
 
-/// Returns whether a store learns the record that `agreeing` validators report, where `liars` may lie.
+/// Returns whether a store learns the record that `agreeing` validators report, where `liars` may
+/// lie.
 pub fn successor_is_learned(mutant: Mutant, agreeing: usize, liars: usize) -> bool {
     agreeing > liars || (agreeing == liars && mutant == Mutant::LiarsNameSuccessor)
 }

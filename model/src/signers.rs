@@ -1,7 +1,8 @@
-//! Keys that sign one decision for each number, while anybody may ask them for two.
+//! Models keys that must sign only one decision per number, although anybody may ask them for two.
 //!
-//! The signers are the holders of offline keys, who appoint an authority to a generation or approve a restart; a single signer is
-//! also the program that signs records for a registry. Each is asked for both decisions in any order, and may crash at any moment.
+//! The signers are the holders of offline keys, who appoint an authority to a generation or approve
+//! a restart. A single signer also stands for the program that signs records for a registry. Each
+//! signer is asked for both decisions in any order, and may crash at any moment.
 //!
 //! Not modelled: a holder who signs twice on purpose.
 
@@ -20,18 +21,18 @@ pub type Decision = usize;
 /// One signer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Signer {
-    /// The decision that its process is about to sign.
-    pub pending: Option<Decision>,
-    /// The decision that its disk holds.
-    pub stored: Option<Decision>,
-    /// Whether its signature of each decision has left it.
-    pub signed: [bool; 2],
+    /// The decision that the signer's process is about to sign.
+    pub pending_decision: Option<Decision>,
+    /// The decision on the signer's disk.
+    pub stored_decision: Option<Decision>,
+    /// For each decision, whether a signature has left the signer.
+    pub has_released_signature: [bool; 2],
 }
 
 /// One event at one signer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// A new process is asked for a decision; the one before has ended, at whatever point.
+    /// A new process is asked for a decision. The previous process has ended at an arbitrary point.
     Ask(Decision),
     /// The process writes its decision to the disk.
     Store,
@@ -51,12 +52,14 @@ pub struct Signers {
 }
 
 impl Signers {
-    fn decisions(&self, signers: &[Signer]) -> usize {
-        let is_made = |decision: &Decision| {
-            let signatures = signers.iter().filter(|signer| signer.signed[*decision]);
+    fn count_decisions_made(&self, signers: &[Signer]) -> usize {
+        let reaches_threshold = |decision: &Decision| {
+            let signatures = signers
+                .iter()
+                .filter(|signer| signer.has_released_signature[*decision]);
             signatures.count() >= self.threshold
         };
-        (0..2).filter(is_made).count()
+        (0..2).filter(reaches_threshold).count()
     }
 }
 
@@ -70,31 +73,40 @@ impl Model for Signers {
 
     fn actions(&self, _: &Self::State, actions: &mut Vec<Self::Action>) {
         let events = [Event::Ask(0), Event::Ask(1), Event::Store, Event::Sign];
-        actions.extend((0..self.keys).flat_map(|place| events.map(|event| (place, event))));
+        actions.extend((0..self.keys).flat_map(|index| events.map(|event| (index, event))));
     }
 
-    fn next_state(&self, last: &Self::State, (place, event): Self::Action) -> Option<Self::State> {
+    fn next_state(&self, last: &Self::State, (index, event): Self::Action) -> Option<Self::State> {
         let mut signers = last.clone();
-        let signer = &mut signers[place];
+        let signer = &mut signers[index];
         match event {
             Event::Ask(decision) => {
-                let is_other = signer.stored.is_some_and(|stored| stored != decision);
-                signer.pending = rules::signer_accepts(self.mutant, is_other).then_some(decision);
+                let has_stored_another = signer
+                    .stored_decision
+                    .is_some_and(|stored| stored != decision);
+                signer.pending_decision =
+                    rules::signer_accepts(self.mutant, has_stored_another).then_some(decision);
             }
-            Event::Store => signer.stored = Some(signer.pending?),
+            Event::Store => signer.stored_decision = Some(signer.pending_decision?),
             Event::Sign => {
-                let decision = signer.pending?;
-                let is_stored = signer.stored == Some(decision);
-                signer.signed[decision] |= rules::signature_may_leave(self.mutant, is_stored);
+                let decision = signer.pending_decision?;
+                let is_stored = signer.stored_decision == Some(decision);
+                signer.has_released_signature[decision] |=
+                    rules::signature_may_leave(self.mutant, is_stored);
             }
         }
+
         (signers != *last).then_some(signers)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::<Self>::always(ONE_DECISION, |model, state| model.decisions(state) < 2),
-            Property::<Self>::sometimes(DECIDES, |model, state| model.decisions(state) == 1),
+            Property::<Self>::always(ONE_DECISION, |model, state| {
+                model.count_decisions_made(state) < 2
+            }),
+            Property::<Self>::sometimes(DECIDES, |model, state| {
+                model.count_decisions_made(state) == 1
+            }),
         ]
     }
 }

@@ -1,8 +1,8 @@
 //! States of the model, packed so that millions of them can be compared, sorted and hashed.
 //!
-//! Everything that belongs to one node is packed into one integer, including its places in drafts. So two states that
-//! differ only in the names of nodes are equal after the integers of interchangeable nodes are sorted, and the
-//! representative of a state is exact.
+//! Everything that belongs to one node is packed into one integer, including its membership in
+//! drafts. So two states that differ only in the names of nodes are equal after the integers of
+//! interchangeable nodes are sorted, and the representative of a state is exact.
 
 use std::{
     fmt,
@@ -14,18 +14,22 @@ use stateright::Representative;
 /// A block at one height: 1 or 2; 0 stands for none.
 pub type Value = u8;
 
-/// Most nodes of a model, learners included.
+/// The maximum number of nodes in a model, learners included.
 pub const MAX_NODES: usize = 8;
-/// Most ballots of a model, and so most drafts.
+/// The maximum number of ballots in a model, and therefore of drafts.
 pub const MAX_BALLOTS: usize = 3;
 
-/// Bits of one epoch's votes in a node's packed state.
-const VOTES: u32 = 9;
+/// The bits that one epoch's votes take in a node's packed state.
+///
+/// Bits 0..4 hold the precommit that the node remembers for each of the two rounds. Bit 4 is the
+/// round that the node has reached. Bits 5..9 say, per round and block, whether a precommit was
+/// sent.
+const VOTE_BITS_PER_EPOCH: u32 = 9;
 
 /// A lock: its epoch, round and block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lock {
-    /// The epoch under which it was taken.
+    /// The epoch in which the lock was taken.
     pub epoch: u8,
     /// Round inside that epoch.
     pub round: u8,
@@ -35,8 +39,8 @@ pub struct Lock {
 
 /// One node: its disk, its memory, and the messages that it has sent.
 ///
-/// Sent votes never vanish, whatever happens to the node: a node that collected them may still complete a
-/// certificate.
+/// Sent votes never vanish, whatever happens to the node: a node that collected them may still
+/// complete a certificate.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Node(u64);
 
@@ -51,7 +55,7 @@ macro_rules! fields {
 
                 $(#[$doc])*
                 pub const fn $set(&mut self, to: u8) {
-                    self.put($shift, $width, to);
+                    self.set_bits($shift, $width, to);
                 }
             )*
         }
@@ -59,7 +63,8 @@ macro_rules! fields {
 }
 
 fields! {
-    // Bits 0..18 are the votes of two epochs.
+    // Each line gives a getter, a setter, and the field's offset and width in bits.
+    // Bits 0..18 are the votes of two epochs: see `VOTE_BITS_PER_EPOCH`.
     /// The block in the node's block log at the first height.
     first, set_first: 18, 2;
     /// The block in the node's block log at the second height.
@@ -76,11 +81,11 @@ fields! {
     staged, set_staged: 30, 2;
     /// Epochs that the node's last statement seals; 0 if it has made none.
     said, set_said: 32, 2;
-    /// The block of the first height in that statement, with a certificate.
+    /// The block at the first height that the last statement reports with a certificate.
     said_first, set_said_first: 34, 2;
-    /// The block of the second height in that statement.
+    /// The block at the second height that the last statement reports.
     said_second, set_said_second: 36, 2;
-    /// The lock of that statement: 0 none, else 1 + 4 * epoch + 2 * round + (value - 1).
+    /// The lock in the last statement: 0 for none, else 1 + 4 * epoch + 2 * round + (value - 1).
     said_lock, set_said_lock: 38, 4;
     /// The statement is older than what others saw of its author.
     said_stale, set_said_stale: 42, 1;
@@ -94,7 +99,8 @@ fields! {
     rolled_back, set_rolled_back: 50, 1;
     /// The node is unreachable for the registry and for the others.
     cut, set_cut: 51, 1;
-    /// The start of the registry that the node has met last: 0 none, 1 the first, 2 the copy's.
+    /// The registry start that the node met last: 0 for none, 1 for the first registry's, 2 for its
+    /// copy's.
     met, set_met: 52, 2;
 }
 
@@ -103,7 +109,7 @@ impl Node {
         ((self.0 >> shift) & ((1 << width) - 1)) as u8
     }
 
-    const fn put(&mut self, shift: u32, width: u32, to: u8) {
+    const fn set_bits(&mut self, shift: u32, width: u32, to: u8) {
         let mask = (1u64 << width) - 1;
         assert!(to as u64 <= mask, "a field holds what is put into it");
         self.0 = (self.0 & !(mask << shift)) | ((to as u64) << shift);
@@ -111,47 +117,51 @@ impl Node {
 
     /// Returns the precommit that the node remembers for a round of an epoch.
     pub const fn precommit(self, epoch: u8, round: u8) -> Value {
-        self.bits(VOTES * epoch as u32 + 2 * round as u32, 2)
+        self.bits(VOTE_BITS_PER_EPOCH * epoch as u32 + 2 * round as u32, 2)
     }
 
     /// Returns the round of an epoch that the node has reached: 1 if it prevoted there, else 0.
     pub const fn round(self, epoch: u8) -> u8 {
-        self.bits(VOTES * epoch as u32 + 4, 1)
+        self.bits(VOTE_BITS_PER_EPOCH * epoch as u32 + 4, 1)
     }
 
-    /// Returns whether its precommit for a block in a round of an epoch has left it.
+    /// Returns whether the node has sent a precommit for a block in a round of an epoch.
     pub const fn has_sent(self, epoch: u8, round: u8, value: Value) -> bool {
         self.bits(
-            VOTES * epoch as u32 + 5 + 2 * round as u32 + (value - 1) as u32,
+            VOTE_BITS_PER_EPOCH * epoch as u32 + 5 + 2 * round as u32 + (value - 1) as u32,
             1,
         ) == 1
     }
 
     /// Enters round 1.
     pub const fn advance(&mut self, epoch: u8) {
-        self.put(VOTES * epoch as u32 + 4, 1, 1);
+        self.set_bits(VOTE_BITS_PER_EPOCH * epoch as u32 + 4, 1, 1);
     }
 
-    /// Locks and precommits.
+    /// Locks a block, and sends the precommit for it.
     pub const fn vote(&mut self, epoch: u8, round: u8, value: Value) {
-        let at = VOTES * epoch as u32;
-        self.put(at + 2 * round as u32, 2, value);
-        self.put(at + 5 + 2 * round as u32 + (value - 1) as u32, 1, 1);
+        let epoch_offset = VOTE_BITS_PER_EPOCH * epoch as u32;
+        self.set_bits(epoch_offset + 2 * round as u32, 2, value);
+        self.set_bits(
+            epoch_offset + 5 + 2 * round as u32 + (value - 1) as u32,
+            1,
+            1,
+        );
     }
 
     /// Drops the node's own votes of an epoch; sent votes stay sent.
     pub const fn forget_votes(&mut self, epoch: u8) {
-        self.put(VOTES * epoch as u32, 4, 0);
-        self.put(VOTES * epoch as u32 + 4, 1, 0);
+        self.set_bits(VOTE_BITS_PER_EPOCH * epoch as u32, 4, 0);
+        self.set_bits(VOTE_BITS_PER_EPOCH * epoch as u32 + 4, 1, 0);
     }
 
-    /// Drops all votes of an epoch, including sent ones: for an epoch that is over.
+    /// Drops all votes of an epoch that is over, including the sent ones.
     pub const fn forget_epoch(&mut self, epoch: u8) {
-        self.put(VOTES * epoch as u32, VOTES, 0);
+        self.set_bits(VOTE_BITS_PER_EPOCH * epoch as u32, VOTE_BITS_PER_EPOCH, 0);
     }
 
     /// Returns whether the node has sent votes that it does not remember.
-    pub fn forgot(self) -> bool {
+    pub fn has_forgotten_votes(self) -> bool {
         [0, 1].iter().any(|&epoch| {
             [0, 1].iter().any(|&round| {
                 [1, 2].iter().any(|&value| {
@@ -161,12 +171,12 @@ impl Node {
         })
     }
 
-    /// Returns whether a rollback took votes that others have seen.
+    /// Returns whether a rollback erased votes that other nodes have seen.
     pub fn has_lost_votes(self) -> bool {
-        self.rolled_back() == 1 && self.forgot()
+        self.rolled_back() == 1 && self.has_forgotten_votes()
     }
 
-    /// Returns whether a rollback took a seal that others know of by its statement.
+    /// Returns whether a rollback erased a seal that others know of from the node's statement.
     pub fn has_lost_its_seal(self) -> bool {
         self.rolled_back() == 1 && self.said() > self.sealed()
     }
@@ -199,7 +209,7 @@ impl Node {
         self.set_said_lock(lock.map_or(0, code));
     }
 
-    /// Returns whether a draft's new set has it.
+    /// Returns whether the node is in the new validator set of a ballot's draft.
     pub const fn is_in_draft(self, ballot: u8) -> bool {
         self.drafts() >> (ballot - 1) & 1 == 1
     }
@@ -211,16 +221,21 @@ impl Node {
 
     /// Exchanges the two blocks in the whole state of the node.
     fn exchange_values(&mut self) {
+        // The fields that hold a block: the four precommits, `first`, `second`, `said_first` and
+        // `said_second`.
         for shift in [0, 2, 9, 11, 18, 20, 34, 36] {
-            self.put(shift, 2, exchanged(self.bits(shift, 2)));
+            self.set_bits(shift, 2, other_block(self.bits(shift, 2)));
         }
+
+        // The pairs of flags that say for which block a precommit was sent.
         for shift in [5, 7, 14, 16] {
             let pair = self.bits(shift, 2);
-            self.put(shift, 2, (pair >> 1) | ((pair & 1) << 1));
+            self.set_bits(shift, 2, (pair >> 1) | ((pair & 1) << 1));
         }
+
         if let Some(lock) = self.stated_lock() {
             self.state_lock(Some(Lock {
-                value: exchanged(lock.value),
+                value: other_block(lock.value),
                 ..lock
             }));
         }
@@ -235,7 +250,8 @@ impl fmt::Debug for Node {
                 write!(out, " lock e{epoch} r{} b{}", lock.round, lock.value)?;
             }
         }
-        for (word, value) in [
+
+        for (label, value) in [
             ("first", self.first()),
             ("second", self.second()),
             ("sealed", self.sealed()),
@@ -245,14 +261,14 @@ impl fmt::Debug for Node {
             ("rolled back", self.rolled_back()),
         ] {
             if value > 0 {
-                write!(out, " {word} {value}")?;
+                write!(out, " {label} {value}")?;
             }
         }
         Ok(())
     }
 }
 
-const fn exchanged(value: Value) -> Value {
+const fn other_block(value: Value) -> Value {
     match value {
         1 => 2,
         2 => 1,
@@ -294,7 +310,7 @@ pub struct State {
     pub named: u8,
     /// The quorum of epoch 0 was unreachable once.
     pub quorum_was_lost: bool,
-    /// A node sealed although the new set's quorum could not be reached.
+    /// A node sealed although too few nodes were reachable for a quorum of the new set.
     pub sealed_in_vain: bool,
     /// A property was violated when votes of an old epoch were dropped.
     pub broken: bool,
@@ -302,25 +318,26 @@ pub struct State {
     pub extended_after_seal: bool,
     /// Wipes and rollbacks that may still happen.
     pub accidents: u8,
-    /// Learners that have caught up, where that is counted.
+    /// The number of learners that have caught up, in the worlds that count them.
     pub synced: u8,
-    /// Progress of the last ballot when the registry crashed: 1 no draft, 2 a draft, 3 a staged draft; 0 if the
-    /// registry did not crash.
+    /// Progress of the last ballot when the registry crashed: 1 no draft, 2 a draft, 3 a staged
+    /// draft; 0 if the registry did not crash.
     pub crashed_with: u8,
-    /// Boundaries of the groups of interchangeable nodes.
-    pub groups: [u8; 4],
+    /// The end index, exclusive, of each group of interchangeable nodes in `nodes`.
+    pub group_ends: [u8; 4],
     /// The two blocks are interchangeable.
-    pub values_alike: bool,
+    pub are_values_interchangeable: bool,
 }
 
-/// Implemented by hand, for speed: a few 64-bit integers instead of sixty single bytes. Fields that never change in a
-/// model are left out.
+/// Implemented by hand, for speed: a few 64-bit integers instead of sixty single bytes. Fields that
+/// never change in a model are left out.
 impl Hash for State {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         let mut words = [0u64; MAX_NODES + 2];
         for (word, node) in words.iter_mut().zip(self.nodes) {
             *word = node.0;
         }
+
         let [drafts, rest] = &mut words[MAX_NODES..] else {
             unreachable!("two words are left")
         };
@@ -333,7 +350,8 @@ impl Hash for State {
                 | u64::from(draft.root) << 9;
             *drafts = *drafts << 16 | word;
         }
-        for small in [
+
+        for field in [
             self.signed,
             self.current[0],
             self.current[1],
@@ -345,11 +363,12 @@ impl Hash for State {
             u8::from(self.sealed_in_vain),
             u8::from(self.extended_after_seal) | u8::from(self.broken) << 1,
         ] {
-            *rest = *rest << 4 | u64::from(small);
+            *rest = *rest << 4 | u64::from(field);
         }
         for polka in self.polka.as_flattened() {
             *rest = *rest << 2 | u64::from(*polka);
         }
+
         for word in words {
             hasher.write_u64(word);
         }
@@ -357,13 +376,14 @@ impl Hash for State {
 }
 
 impl State {
+    /// Returns the state with each group of interchangeable nodes sorted.
     fn sorted(mut self) -> Self {
-        let mut from = 0;
-        for to in self.groups {
-            let to = usize::from(to);
-            if to > from {
-                self.nodes[from..to].sort_unstable();
-                from = to;
+        let mut start = 0;
+        for end in self.group_ends {
+            let end = usize::from(end);
+            if end > start {
+                self.nodes[start..end].sort_unstable();
+                start = end;
             }
         }
         self
@@ -373,20 +393,23 @@ impl State {
 impl Representative for State {
     fn representative(&self) -> Self {
         let sorted = self.clone().sorted();
-        if !self.values_alike {
+        if !self.are_values_interchangeable {
             return sorted;
         }
-        let mut other = self.clone();
-        for node in &mut other.nodes {
+
+        // Of this state and its mirror image with the two blocks exchanged, take the smaller.
+        let mut mirrored = self.clone();
+        for node in &mut mirrored.nodes {
             node.exchange_values();
         }
-        for polka in other.polka.as_flattened_mut() {
-            *polka = exchanged(*polka);
+        for polka in mirrored.polka.as_flattened_mut() {
+            *polka = other_block(*polka);
         }
-        for draft in &mut other.drafts {
-            draft.first = exchanged(draft.first);
-            draft.second = exchanged(draft.second);
+        for draft in &mut mirrored.drafts {
+            draft.first = other_block(draft.first);
+            draft.second = other_block(draft.second);
         }
-        sorted.min(other.sorted())
+
+        sorted.min(mirrored.sorted())
     }
 }

@@ -6,7 +6,7 @@ use crate::{
     bounds::{Bounds, Second},
     drafts::{Drafted, PLANNED_BLOCK, Recovery},
     properties,
-    rules::{self, Acknowledged},
+    rules::{self, AcknowledgementCounts},
     state::{Draft, MAX_BALLOTS, MAX_NODES, Node, State, Value},
 };
 
@@ -132,16 +132,17 @@ impl Model for Recovery {
 
     fn init_states(&self) -> Vec<State> {
         let members = self.bounds.members as u8;
-        let all = self.nodes() as u8;
+        let node_count = self.nodes() as u8;
         let mut nodes = [Node::default(); MAX_NODES];
         if matches!(self.bounds.second, Second::Restored | Second::Cloned) {
             for node in &mut nodes[..self.bounds.members] {
                 node.set_met(1);
             }
         }
-        // A planned record removes the first member, and the byzantine member is the first: it differs from the
-        // others.
-        let first = u8::from(self.bounds.planned || self.bounds.liar);
+
+        // The first member is not interchangeable with the others if a planned record removes it,
+        // or if it is the byzantine member.
+        let first_group_end = u8::from(self.bounds.planned || self.bounds.liar);
         let mut state = State {
             nodes,
             polka: [[0; 2]; 2],
@@ -156,28 +157,36 @@ impl Model for Recovery {
             accidents: self.bounds.accidents,
             synced: 0,
             crashed_with: 0,
-            groups: [first, members, members + u8::from(self.bounds.planned), all],
-            values_alike: self.bounds.values == 2 && !self.bounds.planned,
+            group_ends: [
+                first_group_end,
+                members,
+                members + u8::from(self.bounds.planned),
+                node_count,
+            ],
+            are_values_interchangeable: self.bounds.values == 2 && !self.bounds.planned,
         };
         if self.bounds.locked {
             self.precommit_all(&mut state, 1);
         }
-        match self.bounds.in_flight {
-            true => self.in_flight(&state),
-            false => vec![state],
+
+        if self.bounds.in_flight {
+            self.states_with_record_in_flight(&state)
+        } else {
+            vec![state]
         }
     }
 
     fn actions(&self, state: &State, steps: &mut Vec<Step>) {
         for node in 0..self.nodes() {
             for epoch in [0, 1] {
-                self.votes(state, node, epoch, steps);
+                self.push_voting_steps(state, node, epoch, steps);
             }
-            self.recovery_steps_of(state, node, steps);
-            self.accidents_of(state, node, steps);
+            self.push_recovery_steps(state, node, steps);
+            self.push_fault_steps(state, node, steps);
         }
+
         for registry in [0, 1] {
-            self.steps_of_registry(state, registry, steps);
+            self.push_registry_steps(state, registry, steps);
         }
     }
 
@@ -202,14 +211,14 @@ impl Recovery {
     }
 
     /// Returns the states in which a planned record is in flight.
-    fn in_flight(&self, from: &State) -> Vec<State> {
+    fn states_with_record_in_flight(&self, from: &State) -> Vec<State> {
         let members = self.bounds.members;
-        let states = (0..1u8 << members).map(|appended| {
+        let states = (0..1u8 << members).map(|appended_mask| {
             let mut state = from.clone();
             self.precommit_all(&mut state, PLANNED_BLOCK);
             // The first member is the one that the record removes.
             for (index, node) in state.nodes[1..=members].iter_mut().enumerate() {
-                if appended >> index & 1 == 1 {
+                if appended_mask >> index & 1 == 1 {
                     node.set_first(PLANNED_BLOCK);
                     node.set_epoch(1);
                 }
@@ -227,7 +236,7 @@ impl Recovery {
     }
 
     /// Returns whether a member takes part in the voting of an epoch.
-    fn votes_in(&self, state: &State, index: usize, epoch: u8) -> bool {
+    fn is_voting_in(&self, state: &State, index: usize, epoch: u8) -> bool {
         let node = state.nodes[index];
         let height_is_open = match (epoch, self.bounds.planned) {
             (0, _) => node.first() == 0,
@@ -240,9 +249,10 @@ impl Recovery {
                         .is_some_and(|(_, record)| record.first == 0)
             }
         };
-        let over = epoch == 0 && self.bounds.silent_after && state.signed > 0;
+
+        let is_epoch_silenced = epoch == 0 && self.bounds.silent_after && state.signed > 0;
         height_is_open
-            && !over
+            && !is_epoch_silenced
             && !self.is_liar(index)
             && self.is_member(state, index, epoch)
             && node.epoch() == epoch
@@ -255,9 +265,10 @@ impl Recovery {
             && rules::core_is_open(self.mutant, node.sealed(), epoch)
     }
 
-    fn votes(&self, state: &State, index: usize, epoch: u8, steps: &mut Vec<Step>) {
+    /// Adds the steps by which a node advances, locks or commits in an epoch.
+    fn push_voting_steps(&self, state: &State, index: usize, epoch: u8, steps: &mut Vec<Step>) {
         let node = state.nodes[index];
-        if self.votes_in(state, index, epoch) {
+        if self.is_voting_in(state, index, epoch) {
             if self.rounds(epoch) > 1 && node.round(epoch) == 0 {
                 steps.push(Step::Advance { node: index, epoch });
             }
@@ -277,13 +288,20 @@ impl Recovery {
                 }
             }
         }
-        let knows_height = match (epoch, self.bounds.planned) {
+
+        let is_at_voted_height = match (epoch, self.bounds.planned) {
             (1, true) => node.first() == PLANNED_BLOCK && node.second() == 0,
             _ => node.first() == 0,
         };
-        let follows = self.is_member(state, index, epoch) || self.is_planned_member(index);
-        let sound = self.bounds.certificates && node.wiped() == 0 && node.rolled_back() == 0;
-        if knows_height && follows && sound && !self.is_liar(index) && node.epoch() == epoch {
+        let follows_epoch = self.is_member(state, index, epoch) || self.is_planned_member(index);
+        let has_intact_volume = node.wiped() == 0 && node.rolled_back() == 0;
+        let may_commit = self.bounds.certificates
+            && is_at_voted_height
+            && follows_epoch
+            && has_intact_volume
+            && !self.is_liar(index)
+            && node.epoch() == epoch;
+        if may_commit {
             for value in 1..=self.bounds.values {
                 if self.is_certified(state, epoch, value) {
                     steps.push(Step::Commit {
@@ -297,18 +315,20 @@ impl Recovery {
     }
 
     /// Returns whether a quorum prevoted a block in a round, or may have.
-    /// At most one block per round can have such a quorum. In round 0 no member is locked, so any quorum may have
-    /// prevoted it, with votes that are still on their way. In round 1 only members that reached it count, and only
-    /// if their lock, if any, is on that block.
+    ///
+    /// At most one block per round can have such a quorum. In round 0 no member is locked, so any
+    /// quorum may have prevoted it, with votes that are still on their way. In round 1 only members
+    /// that reached it count, and only if their lock, if any, is on that block.
     fn has_polka(&self, state: &State, epoch: u8, round: u8, value: Value) -> bool {
         match state.polka[usize::from(epoch)][usize::from(round)] {
             0 if round == 0 => true,
             0 => {
                 let prevoted = (0..self.nodes()).filter(|&index| {
                     let node = state.nodes[index];
-                    let honest =
+                    let may_have_prevoted =
                         node.round(epoch) == 1 && [0, value].contains(&node.precommit(epoch, 0));
-                    self.is_member(state, index, epoch) && (honest || self.is_liar(index))
+                    self.is_member(state, index, epoch)
+                        && (may_have_prevoted || self.is_liar(index))
                 });
                 prevoted.count() >= rules::quorum(self.bounds.members)
             }
@@ -316,7 +336,8 @@ impl Recovery {
         }
     }
 
-    /// Returns whether the precommits sent by an epoch's members make a certificate, wherever they are.
+    /// Returns whether the precommits sent by an epoch's members make a certificate, wherever they
+    /// are.
     pub(crate) fn is_certified(&self, state: &State, epoch: u8, value: Value) -> bool {
         (0..self.rounds(epoch)).any(|round| {
             let sent = (0..self.nodes()).filter(|&index| {
@@ -327,31 +348,39 @@ impl Recovery {
         })
     }
 
-    fn recovery_steps_of(&self, state: &State, index: usize, steps: &mut Vec<Step>) {
+    /// Adds a node's steps in a recovery: meeting a registry start, sealing, staging a draft,
+    /// learning of a record and fetching its block.
+    fn push_recovery_steps(&self, state: &State, index: usize, steps: &mut Vec<Step>) {
         let node = state.nodes[index];
         if !rules::volume_seals(self.mutant, node.wiped() == 1) {
             return;
         }
-        let copied = matches!(self.bounds.second, Second::Restored | Second::Cloned);
-        if copied && self.accepts(node, 1) && node.met() != 2 {
+
+        let has_copied_store = matches!(self.bounds.second, Second::Restored | Second::Cloned);
+        if has_copied_store && self.obeys_registry(node, 1) && node.met() != 2 {
             steps.push(Step::Meet { node: index });
         }
+
         for registry in [0, 1] {
             let ballot = state.current[registry];
-            let works = ballot > 0 || (registry == 0 && !self.bounds.staging);
-            if works && self.accepts(node, registry) && self.may_recover(state, registry) {
-                self.seals(state, index, registry, steps);
+            let is_registry_active = ballot > 0 || (registry == 0 && !self.bounds.staging);
+            if is_registry_active
+                && self.obeys_registry(node, registry)
+                && self.may_recover(state, registry)
+            {
+                self.push_seal_steps(state, index, registry, steps);
             }
         }
+
         for (ballot, draft) in (1..).zip(state.drafts) {
-            let waits = draft.number > node.epoch() && node.is_in_draft(ballot);
-            let learner = !self.is_member(state, index, draft.succeeds);
-            let sealed = node.sealed() > draft.succeeds || learner;
-            if waits
-                && sealed
+            let awaits_draft = draft.number > node.epoch() && node.is_in_draft(ballot);
+            let is_learner = !self.is_member(state, index, draft.succeeds);
+            let is_silent_in_old_epoch = node.sealed() > draft.succeeds || is_learner;
+            if awaits_draft
+                && is_silent_in_old_epoch
                 && self.is_staged(draft.succeeds)
                 && node.staged() != ballot
-                && self.accepts(node, self.owner(ballot))
+                && self.obeys_registry(node, self.owner(ballot))
                 && rules::takes_directive(self.mutant, node.promised(), ballot)
             {
                 steps.push(Step::Stage {
@@ -360,26 +389,30 @@ impl Recovery {
                 });
             }
         }
+
         if self.bounds.recoveries < 2 && !self.bounds.staging {
             return;
         }
         for (ballot, record) in self.records(state) {
-            // A node outside of the new set at most falls silent when it learns of it: the worst case is that it does
-            // not.
-            let named = node.is_in_draft(ballot) && node.epoch() < record.number;
-            if named && [0, record.first].contains(&node.first()) {
+            // Only nodes of the new set learn of a record. Any other node would at most fall
+            // silent, so the worst case is that it never learns of the record.
+            let awaits_record = node.is_in_draft(ballot) && node.epoch() < record.number;
+            if awaits_record && [0, record.first].contains(&node.first()) {
                 steps.push(Step::Learn {
                     node: index,
                     ballot,
                 });
             }
-            let lacks = node.epoch() == record.number && node.first() == 0 && record.first > 0;
-            let holds = |other: &Node| {
+
+            let lacks_block =
+                node.epoch() == record.number && node.first() == 0 && record.first > 0;
+            let has_block = |other: &Node| {
                 let staged = other.staged();
-                let same = |staged: u8| state.drafts[usize::from(staged) - 1].root == record.root;
-                other.first() == record.first || (staged > 0 && same(staged))
+                let is_same_draft =
+                    |staged: u8| state.drafts[usize::from(staged) - 1].root == record.root;
+                other.first() == record.first || (staged > 0 && is_same_draft(staged))
             };
-            if lacks && state.nodes.iter().any(holds) {
+            if lacks_block && state.nodes.iter().any(has_block) {
                 steps.push(Step::Fetch {
                     node: index,
                     ballot,
@@ -388,31 +421,33 @@ impl Recovery {
         }
     }
 
-    fn seals(&self, state: &State, index: usize, registry: usize, steps: &mut Vec<Step>) {
+    /// Adds the seals that a node may make under a registry's current ballot.
+    fn push_seal_steps(&self, state: &State, index: usize, registry: usize, steps: &mut Vec<Step>) {
         let node = state.nodes[index];
         let ballot = state.current[registry];
-        let recovered = self.recovered_epoch(state, registry);
+        let recovered_epoch = self.recovered_epoch(state, registry);
         for epochs in [1, 2] {
-            let wanted = match self.bounds {
+            let is_requested = match self.bounds {
                 Bounds {
                     in_flight: true, ..
                 } => epochs == 2,
                 Bounds { planned: true, .. } => true,
-                _ => epochs == recovered + 1,
+                _ => epochs == recovered_epoch + 1,
             };
-            let member = self.is_member(state, index, epochs - 1)
+            let is_member = self.is_member(state, index, epochs - 1)
                 || (self.bounds.planned && self.is_member(state, index, 0));
             // A node that knows a newer epoch reports that epoch and seals nothing.
-            let knows = node.epoch() == recovered || (self.bounds.planned && epochs > node.epoch());
-            let in_bounds = epochs <= self.bounds.recoveries || self.bounds.planned;
-            if wanted
+            let knows_no_newer_epoch =
+                node.epoch() == recovered_epoch || (self.bounds.planned && epochs > node.epoch());
+            let is_in_bounds = epochs <= self.bounds.recoveries || self.bounds.planned;
+            if is_requested
                 && !self.is_liar(index)
-                && member
-                && knows
-                && in_bounds
+                && is_member
+                && knows_no_newer_epoch
+                && is_in_bounds
                 && node.sealed() <= epochs
                 && rules::takes_directive(self.mutant, node.promised(), ballot)
-                && (!self.bounds.cuts || self.lets_seal(state, index))
+                && (!self.bounds.cuts || self.passes_dry_run_and_veto(state, index))
             {
                 steps.push(Step::Seal {
                     node: index,
@@ -423,13 +458,15 @@ impl Recovery {
         }
     }
 
-    /// Dry run and veto.
-    fn lets_seal(&self, state: &State, index: usize) -> bool {
+    /// Returns whether a member may seal: it is reachable, it does not veto the seal, and the dry
+    /// run of the recovery passes.
+    fn passes_dry_run_and_veto(&self, state: &State, index: usize) -> bool {
         let n = self.bounds.members;
         let members = &state.nodes[..n];
-        let reached = members.iter().filter(|node| node.cut() == 0);
-        let unsealed = reached.clone().filter(|node| node.sealed() == 0).count();
-        let reached = reached.count();
+        let reachable = members.iter().filter(|node| node.cut() == 0);
+        let unsealed = reachable.clone().filter(|node| node.sealed() == 0).count();
+        let reached = reachable.count();
+
         state.nodes[index].cut() == 0
             && !rules::seal_is_vetoed(self.mutant, unsealed, n)
             && rules::dry_run_passes(
@@ -441,32 +478,36 @@ impl Recovery {
             )
     }
 
-    /// Returns whether a node takes orders of a registry at all.
-    fn accepts(&self, node: Node, registry: usize) -> bool {
+    /// Returns whether a node accepts any directives from a registry.
+    fn obeys_registry(&self, node: Node, registry: usize) -> bool {
         let start = registry as u8 + 1;
-        if !matches!(self.bounds.second, Second::Restored | Second::Cloned)
-            || [0, start].contains(&node.met())
-        {
+        let has_copied_store = matches!(self.bounds.second, Second::Restored | Second::Cloned);
+        let has_met_another_start = ![0, start].contains(&node.met());
+        if !has_copied_store || !has_met_another_start {
             return true;
         }
-        let list_holds_it = registry == 1 && self.bounds.second == Second::Cloned;
-        rules::accepts_start(self.mutant, list_holds_it, registry == 1)
+
+        let lists_met_start = registry == 1 && self.bounds.second == Second::Cloned;
+        let counter_is_higher = registry == 1;
+        rules::accepts_start(self.mutant, lists_met_start, counter_is_higher)
     }
 
-    fn accidents_of(&self, state: &State, index: usize, steps: &mut Vec<Step>) {
+    /// Adds the faults that may hit a node, and its return after it was cut off.
+    fn push_fault_steps(&self, state: &State, index: usize, steps: &mut Vec<Step>) {
         let node = state.nodes[index];
         if self.is_liar(index) {
             return;
         }
-        let member = index < self.bounds.members;
+
+        let is_member = index < self.bounds.members;
         steps.push(Step::Crash { node: index });
-        if state.accidents > 0 && member {
+        if state.accidents > 0 && is_member {
             steps.push(Step::Wipe { node: index });
             if node.lock(0).is_some() || node.sealed() > 0 {
                 steps.push(Step::RollBack { node: index });
             }
         }
-        if self.bounds.cuts && member {
+        if self.bounds.cuts && is_member {
             steps.push(match node.cut() {
                 0 => Step::Cut { node: index },
                 _ => Step::Return { node: index },
@@ -474,28 +515,33 @@ impl Recovery {
         }
     }
 
-    fn steps_of_registry(&self, state: &State, registry: usize, steps: &mut Vec<Step>) {
+    /// Adds a registry's steps: opening a ballot, having the lease name it, drafting and signing.
+    fn push_registry_steps(&self, state: &State, registry: usize, steps: &mut Vec<Step>) {
         if registry == 0 && self.bounds.cuts && usize::from(state.synced) < self.bounds.learners {
             steps.push(Step::Sync);
         }
+
         let current = state.current[registry];
         let epoch = self.recovered_epoch(state, registry);
         if epoch >= self.bounds.recoveries {
             return;
         }
+
+        // Without staging, a draft is a record at once, and each recovery has a single ballot.
         if !self.bounds.staging {
             if registry == 0 {
                 let ballot = epoch + 1;
                 let drafts = self.drafts(state, ballot).into_iter();
-                let signed = state.signed >> (ballot - 1) & 1 == 1;
+                let is_signed = state.signed >> (ballot - 1) & 1 == 1;
                 steps.extend(
                     drafts
-                        .filter(|_| !signed)
+                        .filter(|_| !is_signed)
                         .map(|drafted| Step::Draft { ballot, drafted }),
                 );
             }
             return;
         }
+
         let may_open = match registry {
             0 => current < self.bounds.ballots + epoch && self.owner(current + 1) == 0,
             _ => self.bounds.second != Second::None && usize::from(current) < MAX_BALLOTS,
@@ -506,11 +552,13 @@ impl Recovery {
         if current == 0 {
             return;
         }
+
         // Neither store knows the ballots of the other.
-        let knows_last = state.named & !(1 << registry) == 0;
-        if self.bounds.leased && rules::may_be_named(self.mutant, knows_last) {
+        let knows_last_ballot = state.named & !(1 << registry) == 0;
+        if self.bounds.leased && rules::may_be_named(self.mutant, knows_last_ballot) {
             steps.push(Step::Name { registry });
         }
+
         let draft = state.drafts[usize::from(current) - 1];
         if draft.number == 0 {
             let drafts = self.drafts(state, current).into_iter();
@@ -519,28 +567,34 @@ impl Recovery {
                 drafted,
             }));
         }
+
         for (ballot, draft) in (1..).zip(state.drafts) {
-            let waits = draft.number > epoch
+            let awaits_signature = draft.number > epoch
                 && self.is_staged(draft.succeeds)
                 && self.owner(ballot) == registry
                 && state.signed >> (ballot - 1) & 1 == 0
                 && rules::may_sign_under(self.mutant, current, ballot);
-            if waits {
-                let by = self.acknowledged(state, ballot, draft);
-                if rules::may_sign(self.mutant, by, self.bounds.members) {
+            if awaits_signature {
+                let acks = self.count_acknowledgements(state, ballot, draft);
+                if rules::may_sign(self.mutant, acks, self.bounds.members) {
                     steps.push(Step::Sign { ballot });
                 }
             }
         }
     }
 
-    fn acknowledged(&self, state: &State, ballot: u8, draft: Draft) -> Acknowledged {
+    fn count_acknowledgements(
+        &self,
+        state: &State,
+        ballot: u8,
+        draft: Draft,
+    ) -> AcknowledgementCounts {
         let count = |wanted: &dyn Fn(usize, Node) -> bool| {
             (0..self.nodes())
                 .filter(|&index| wanted(index, state.nodes[index]))
                 .count()
         };
-        Acknowledged {
+        AcknowledgementCounts {
             new_members: count(&|_, node| node.has_acknowledged(ballot)),
             idle_members: count(&|_, node| {
                 node.is_in_draft(ballot) && !node.has_acknowledged(ballot)

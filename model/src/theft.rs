@@ -1,30 +1,33 @@
 //! A thief of the authority's key, in worlds small enough to follow every order of events.
 //!
-//! The thief signs any record: changes of one seat and of all, for nodes of his own, for keys that belong to no node,
-//! with the greatest numbers, recovery and forced records, and records that contradict the chain. Meanwhile validators
-//! fail, are cut off and come back, the true registry heals the chain, and the holders of the offline keys appoint a
-//! successor of the stolen key.
+//! The thief signs any record: changes of one seat and of all, for nodes of his own, for keys that
+//! belong to no node, with the greatest numbers, recovery and forced records, and records that
+//! contradict the chain. Meanwhile validators fail, are cut off and come back, the true registry
+//! heals the chain, and the holders of the offline keys appoint a successor of the stolen key.
 //!
 //! # What is modelled
 //!
-//! * **Votes.** A change takes force once a quorum votes for it, each validator by its own judgement
-//!   ([`rules::votes_for_change`]). The thief's nodes vote for the thief's changes, and for nothing else.
+//! * **Votes.** A change takes force once a quorum votes for it, each validator by its own
+//!   judgement ([`rules::votes_for_change`]). The thief's nodes vote for the thief's changes, and
+//!   for nothing else.
 //! * **Silence** is seen at once by every node that is not cut off. Rounds and locks are left to
 //!   [`Recovery`](crate::Recovery).
-//! * **Time.** The change delay ends only after all living validators have met the successor of the stolen key: the
-//!   delay is there for that.
-//! * **A lost quorum** is replaced under the condition `s + q > n`, by the registry or by the thief, at once. Under a
-//!   successor that knows no earlier directive, the holders of the offline keys accept a loss instead.
-//! * **The successor** is met by a directive, or in a record that it signed: a node that was away, or joins later, appends
-//!   that record before it votes.
+//! * **Time.** The change delay ends only after all living validators have met the successor of the
+//!   stolen key: the delay is there for that.
+//! * **A lost quorum** is replaced under the condition `s + q > n`, by the registry or by the
+//!   thief, at once. Under a successor that knows no earlier directive, the holders of the offline
+//!   keys accept a loss instead.
+//! * **The successor** becomes known to a node through a directive, or through a record that the
+//!   successor signed. A node that was away, or joins later, appends that record before it votes.
 //!
 //! # The limit that it shows
 //!
-//! Each failure gives the thief a seat. Once more seats are his than validators may lie, he can take the others when
-//! one more is silent ([`Ending::Overrun`]). The holders of the offline keys must appoint a successor before that.
+//! Each failure gives the thief a seat. Once he holds more seats than the chain tolerates byzantine
+//! validators, he can take the others when one more validator is silent ([`Ending::Overrun`]). The
+//! holders of the offline keys must appoint a successor before that.
 //!
-//! Not modelled: two groups of holders (see [`signers`](crate::signers)), and starts, ballots and promises (see
-//! [`lockout`](crate::lockout)).
+//! Not modelled: two groups of holders (see [`signers`](crate::signers)), and starts, ballots and
+//! promises (see [`lockout`](crate::lockout)).
 
 mod explore;
 mod moves;
@@ -46,14 +49,15 @@ pub struct TheftWorld {
     pub members: usize,
     /// The quorum rule of the genesis.
     pub quorum: QuorumRule,
-    /// The genesis names offline keys. Without them the thief's changes of the validators are legitimate, so only
-    /// forced records are tried.
+    /// The genesis names offline keys. Without them the thief's changes of the validators are
+    /// legitimate, so only forced records are tried.
     pub offline_keys: bool,
     /// Failures of nodes, at any moment.
     pub failures: u8,
     /// Failed nodes that come back.
     pub restarts: u8,
-    /// Times that a validator is cut off from all others; it comes back.
+    /// How often a validator may be cut off from all others. A validator that is cut off comes
+    /// back.
     pub cuts: u8,
 }
 
@@ -103,7 +107,8 @@ pub const MAJORITY_OF_TWO: TheftWorld = TheftWorld {
     ..TWO
 };
 
-/// Three validators under the majority rule, of which one fails: a second failure at once leaves too few survivors.
+/// Three validators under the majority rule, of which one fails: a second failure at once leaves
+/// too few survivors.
 pub const MAJORITY_OF_THREE: TheftWorld = TheftWorld {
     name: "stolen authority, majority of 3",
     quorum: QuorumRule::Majority,
@@ -111,7 +116,8 @@ pub const MAJORITY_OF_THREE: TheftWorld = TheftWorld {
     ..THREE
 };
 
-/// Three validators under the majority rule, of which a quorum is cut off, and returns after its loss was accepted.
+/// Three validators under the majority rule, of which a quorum is cut off, and returns after its
+/// loss was accepted.
 pub const RETURNING_QUORUM: TheftWorld = TheftWorld {
     name: "stolen authority, a quorum returns",
     failures: 0,
@@ -127,8 +133,9 @@ pub const MAJORITY_OF_FOUR: TheftWorld = TheftWorld {
     ..FOUR
 };
 
-/// Forced records where the genesis names no offline keys. Nobody is cut off here: a thief could continue from a
-/// forced record with a validator that hears no quorum, and only offline keys prevent that.
+/// Forced records where the genesis names no offline keys. Nobody is cut off here: a thief could
+/// continue from a forced record with a validator that hears no quorum, and only offline keys
+/// prevent that.
 pub const WITHOUT_OFFLINE_KEYS: TheftWorld = TheftWorld {
     name: "stolen authority, no offline keys",
     offline_keys: false,
@@ -139,43 +146,43 @@ pub const WITHOUT_OFFLINE_KEYS: TheftWorld = TheftWorld {
 /// Whether a node runs and is heard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Contact {
-    /// It runs, and hears the others.
+    /// The node runs, and hears the others.
     #[default]
     Connected,
-    /// It runs, cut off from all others.
+    /// The node runs, but is cut off from all others.
     Cut,
-    /// It has failed.
+    /// The node has failed.
     Down,
 }
 
 /// One honest node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HonestNode {
-    /// It holds a seat.
+    /// The node holds a seat.
     pub is_member: bool,
-    /// Whether it runs and is heard.
+    /// Whether the node runs, and whether the others hear it.
     pub contact: Contact,
-    /// It lacks the newest change of the validators.
+    /// The node lacks the newest change of the validators.
     pub is_behind: bool,
-    /// It obeys the successor of the stolen key only.
+    /// The node obeys only the successor of the stolen key.
     pub obeys_successor: bool,
-    /// It held a seat before, and lost it.
-    pub is_dismissed: bool,
-    /// Whether its chain contradicts a forced record.
+    /// The node held a seat before, and lost it.
+    pub has_lost_seat: bool,
+    /// Whether the node's chain contradicts a forced record.
     pub conflict: Conflict,
 }
 
-/// What a node has done about blocks of its own that a forced record gave up.
+/// How a node has reacted to a forced record that abandons blocks of its chain.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Conflict {
-    /// It holds no such blocks.
+    /// The node holds no abandoned blocks.
     #[default]
     None,
-    /// It has not seen the record yet.
+    /// The node has not seen the record yet.
     Unseen,
-    /// It has seen the record, and votes no more.
+    /// The node has seen the record, and has stopped voting.
     Stopped,
-    /// It has seen the record, and votes on in its old epoch.
+    /// The node has seen the record, but keeps voting in its old epoch.
     Ignored,
 }
 
@@ -185,7 +192,7 @@ impl HonestNode {
         self.is_member && self.contact == Contact::Connected && !self.is_behind
     }
 
-    /// Returns whether the registry may put the node forward.
+    /// Returns whether the registry may give the node a seat.
     pub fn is_spare(self) -> bool {
         !self.is_member && self.contact == Contact::Connected && !self.is_behind
     }
@@ -208,53 +215,55 @@ pub enum Ending {
     LeftBehind,
     /// No order of events leads back to a chain whose validators all vote.
     NoWayBack,
-    /// The limit: the thief had more seats than validators may lie, and took another one.
+    /// The known limit: the thief held more seats than the chain tolerates byzantine validators,
+    /// and took another one.
     Overrun,
 }
 
 /// A state of the world.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TheftState {
-    /// The validators of the start, then the spares.
-    pub places: Vec<HonestNode>,
+    /// The initial validators, then the spares.
+    pub honest_nodes: Vec<HonestNode>,
     /// Seats of the thief's nodes.
-    pub stolen: usize,
+    pub stolen_seats: usize,
     /// Seats of keys that belong to no node.
-    pub dead: usize,
+    pub dead_seats: usize,
     /// The holders of the offline keys have appointed a successor.
-    pub is_appointed: bool,
+    pub is_successor_appointed: bool,
     /// A record of the successor is in force.
-    pub is_proven: bool,
+    pub is_successor_record_in_force: bool,
     /// The change delay of the thief's first records is over.
-    pub has_waited: bool,
-    /// The record in force has the greatest number.
-    pub is_exhausted: bool,
+    pub is_change_delay_over: bool,
+    /// The record in force has the highest possible number, so no record can follow it.
+    pub are_numbers_exhausted: bool,
     /// Failures that may still happen.
-    pub failures: u8,
+    pub remaining_failures: u8,
     /// Restarts that may still happen.
-    pub restarts: u8,
+    pub remaining_restarts: u8,
     /// Cuts that may still happen.
-    pub cuts: u8,
+    pub remaining_cuts: u8,
     /// Why the history ends here.
     pub end: Option<Ending>,
 }
 
 impl TheftState {
     /// Returns the number of seats.
-    pub fn size(&self) -> usize {
-        let members = self.places.iter().filter(|place| place.is_member);
-        members.count() + self.stolen + self.dead
+    pub fn seat_count(&self) -> usize {
+        let members = self.honest_nodes.iter().filter(|node| node.is_member);
+        members.count() + self.stolen_seats + self.dead_seats
     }
 
     /// Returns the number of honest validators whose votes arrive.
-    pub fn voting(&self) -> usize {
-        self.places.iter().filter(|place| place.votes()).count()
+    pub fn voting_count(&self) -> usize {
+        self.honest_nodes.iter().filter(|node| node.votes()).count()
     }
 
-    /// Returns the state with its nodes in order: nodes with the same past are interchangeable.
+    /// Returns the state with its nodes sorted, because nodes in the same state are
+    /// interchangeable.
     fn representative(&self) -> Self {
         let mut sorted = self.clone();
-        sorted.places.sort_unstable();
+        sorted.honest_nodes.sort_unstable();
         sorted
     }
 }
@@ -271,27 +280,28 @@ pub struct Theft {
 impl Theft {
     /// Returns the state before anything happened.
     pub fn start(&self) -> TheftState {
-        let seats = (0..self.world.members + SPARES).map(|index| HonestNode {
+        let nodes = (0..self.world.members + SPARES).map(|index| HonestNode {
             is_member: index < self.world.members,
             ..HonestNode::default()
         });
         TheftState {
-            places: seats.collect(),
-            stolen: 0,
-            dead: 0,
-            is_appointed: false,
-            is_proven: false,
-            has_waited: false,
-            is_exhausted: false,
-            failures: self.world.failures,
-            restarts: self.world.restarts,
-            cuts: self.world.cuts,
+            honest_nodes: nodes.collect(),
+            stolen_seats: 0,
+            dead_seats: 0,
+            is_successor_appointed: false,
+            is_successor_record_in_force: false,
+            is_change_delay_over: false,
+            are_numbers_exhausted: false,
+            remaining_failures: self.world.failures,
+            remaining_restarts: self.world.restarts,
+            remaining_cuts: self.world.cuts,
             end: None,
         }
     }
 
-    /// Returns whether the chain has as many validators as at the start, and all of them are honest and vote.
+    /// Returns whether the chain has as many validators as at the start, and all of them are honest
+    /// and vote.
     pub fn is_whole(&self, chain: &TheftState) -> bool {
-        chain.voting() == self.world.members && chain.size() == self.world.members
+        chain.voting_count() == self.world.members && chain.seat_count() == self.world.members
     }
 }

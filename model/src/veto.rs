@@ -1,9 +1,14 @@
-//! The length of the seal veto, against a thief of the authority's key who may ask for a seal at any moment.
+//! Models the length of the seal veto, against a thief of the authority key who may ask for a seal
+//! at any moment. The *veto* is the time in which a validator refuses to seal, because the chain
+//! may still be alive.
 //!
-//! Four members: the node that is asked, a possible witness, and two others that stay connected to each other. Their connections
-//! fall silent, close and return in any order; an exit is all of a member's connections closing. Time passes in ticks as long as
-//! the exit veto, in each of which heartbeats cross every path that works. The chain is idle, so a block may come at any time, and
-//! must come only after a missed heartbeat.
+//! There are four members: the *node* that is asked to seal, a *witness* that may confirm what the
+//! node sees, and two *others* that stay connected to each other. Connections fall silent, close
+//! and return in any order. A member *exits* when all of its connections close.
+//!
+//! Time passes in ticks, each as long as the shortened veto that follows exits. In each tick,
+//! heartbeats cross every path that works. The chain is idle, so a block may come at any time, but
+//! is required only after a missed heartbeat.
 //!
 //! Not modelled: a witness that lies, and what follows a seal (see [`Recovery`](crate::Recovery)).
 
@@ -11,25 +16,26 @@ use stateright::{Model, Property};
 
 use crate::rules::{Mutant, fewest_survivors, quorum};
 
-/// A node seals before the full veto has passed only if every quorum has a connection that closed and stayed closed.
+/// A node seals before the full veto has passed only if every quorum depends on a connection that
+/// closed and stayed closed.
 pub const NO_EARLY_SEAL: &str = "only exits shorten the veto";
 /// Nothing extends the veto once no quorum that may vote is heard.
 pub const VETO_ENDS: &str = "the veto ends without a quorum";
-/// Within a tick of a missed heartbeat, a quorum that is left has decided a block, which shows whose votes are missing.
+/// Within a tick of a missed heartbeat, a remaining quorum has decided a block, which shows whose
+/// votes are missing.
 pub const FAILURE_IS_FOUND: &str = "a missed heartbeat brings a block";
 /// The shorter veto can be reached.
 pub const EXITS_SHORTEN: &str = "a node seals early after two exits";
 
-/// Members.
-const N: usize = 4;
+const MEMBERS: usize = 4;
 /// The full veto, in ticks.
-const FULL: u8 = 3;
-/// Places of the connections: from the node to the witness, from the node to the others, from the witness to the others.
-const TO_WITNESS: usize = 0;
-const OWN: [usize; 2] = [1, 2];
-const OF_WITNESS: [usize; 2] = [3, 4];
+const FULL_VETO_TICKS: u8 = 3;
+/// The index of this connection in [`VetoState::links`], like the two constants below.
+const NODE_TO_WITNESS: usize = 0;
+const NODE_TO_OTHERS: [usize; 2] = [1, 2];
+const WITNESS_TO_OTHERS: [usize; 2] = [3, 4];
 /// The connections that each of the four quorums needs.
-const QUORUMS: [&[usize]; 4] = [&[0, 1, 3], &[0, 2, 4], &[1, 2], &[3, 4]];
+const LINKS_OF_QUORUMS: [&[usize]; 4] = [&[0, 1, 3], &[0, 2, 4], &[1, 2], &[3, 4]];
 
 /// The path between two members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -40,13 +46,13 @@ pub enum Link {
     Silent,
     /// The connection closed during this tick.
     Closing,
-    /// It closed less than a whole tick ago.
+    /// The connection closed less than a whole tick ago.
     Closed,
-    /// It closed, and redials have failed for a whole tick.
+    /// The connection closed, and redials have failed for a whole tick.
     Refused,
-    /// The same, but others relay between the two.
+    /// Like `Refused`, but other members relay messages between the two.
     Relayed,
-    /// Those relays have fallen silent.
+    /// Like `Relayed`, but the relays have fallen silent.
     RelaySilent,
 }
 
@@ -56,19 +62,19 @@ pub struct VetoState {
     /// The connections.
     pub links: [Link; 5],
     /// Whether the witness is sealed.
-    pub witness_sealed: bool,
-    /// The exits in the witness's last heartbeat.
-    pub reported: [bool; 2],
+    pub is_witness_sealed: bool,
+    /// For each of the two others, whether the witness's last heartbeat reported its exit.
+    pub exits_reported_by_witness: [bool; 2],
     /// Ticks since the node's last block, up to the full veto.
-    pub decided: u8,
-    /// Ticks since its last contact with a quorum, by its own account.
-    pub contact: u8,
-    /// Ticks since it really heard a quorum that may vote.
-    pub alone: u8,
+    pub ticks_since_block: u8,
+    /// Ticks since the node's last contact with a quorum, as the node itself counts them.
+    pub ticks_since_believed_contact: u8,
+    /// Ticks since the node really heard a quorum that may vote.
+    pub ticks_since_real_contact: u8,
     /// Whether, at the last tick, every quorum had a connection that was refused.
     pub was_split: bool,
-    /// Whether the last tick had a quorum and a missed heartbeat, and no block.
-    pub overlooked: bool,
+    /// Whether the last tick had a quorum and a missed heartbeat, but no block.
+    pub was_failure_overlooked: bool,
 }
 
 /// One event.
@@ -79,7 +85,7 @@ pub enum VetoEvent {
     /// A tick passes.
     Tick {
         /// Whether an empty block is due anyway.
-        block: bool,
+        is_block_due: bool,
     },
 }
 
@@ -88,6 +94,7 @@ pub enum VetoEvent {
 pub struct SealVeto(pub Mutant);
 
 impl SealVeto {
+    /// Returns whether a member takes this state of a connection as the exit of its peer.
     fn is_exit(self, link: Link) -> bool {
         match link {
             Link::Up => false,
@@ -98,64 +105,91 @@ impl SealVeto {
         }
     }
 
+    /// Returns whether the node and the witness agree on enough exits to leave no quorum.
     fn exits_are_proven(self, state: &VetoState) -> bool {
-        let own = OWN.map(|place| self.is_exit(state.links[place]));
-        let needed = match self.0 {
+        let exits_seen_by_node = NODE_TO_OTHERS.map(|index| self.is_exit(state.links[index]));
+        let required_exits = match self.0 {
             Mutant::OneExitSuffices => 1,
-            _ => fewest_survivors(N),
+            _ => fewest_survivors(MEMBERS),
         };
-        let is_heard = state.links[TO_WITNESS] == Link::Up || self.0 == Mutant::StaleWitness;
-        let agrees =
-            |other: usize| (is_heard && state.reported[other]) || self.0 == Mutant::LoneWitness;
-        (0..2).filter(|other| own[*other] && agrees(*other)).count() >= needed
+
+        let hears_witness =
+            state.links[NODE_TO_WITNESS] == Link::Up || self.0 == Mutant::StaleWitness;
+        let witness_agrees = |other: usize| {
+            (hears_witness && state.exits_reported_by_witness[other])
+                || self.0 == Mutant::LoneWitness
+        };
+
+        (0..2)
+            .filter(|other| exits_seen_by_node[*other] && witness_agrees(*other))
+            .count()
+            >= required_exits
     }
 
     /// Returns whether the node would obey a directive to seal.
-    fn seals(self, state: &VetoState) -> bool {
-        let limit = if self.exits_are_proven(state) {
+    fn would_seal(self, state: &VetoState) -> bool {
+        let veto_ticks = if self.exits_are_proven(state) {
             1
         } else {
-            FULL
+            FULL_VETO_TICKS
         };
-        let age = match self.0 {
-            Mutant::ContactIgnored => state.decided,
-            _ => state.decided.min(state.contact),
+        let idle_ticks = match self.0 {
+            Mutant::ContactIgnored => state.ticks_since_block,
+            _ => state
+                .ticks_since_block
+                .min(state.ticks_since_believed_contact),
         };
-        age >= limit && !hears_quorum(state, !state.witness_sealed)
+
+        idle_ticks >= veto_ticks && !hears_quorum(state, !state.is_witness_sealed)
     }
 
-    fn tick(self, last: &VetoState, block: bool) -> VetoState {
+    /// Returns the state one tick later.
+    fn tick(self, last: &VetoState, is_block_due: bool) -> VetoState {
         let links = last.links.map(|link| match link {
             Link::Closing => Link::Closed,
             Link::Closed => Link::Refused,
             link => link,
         });
-        let is_alive = hears_quorum(last, !last.witness_sealed);
+
+        let hears_voting_quorum = hears_quorum(last, !last.is_witness_sealed);
         let has_contact = match self.0 {
             Mutant::SealedKeepsContact => hears_quorum(last, true),
             Mutant::HeartbeatReplayed => true,
-            _ => is_alive,
+            _ => hears_voting_quorum,
         };
-        let is_missed = [TO_WITNESS, OWN[0], OWN[1]]
+
+        let is_heartbeat_missed = [NODE_TO_WITNESS, NODE_TO_OTHERS[0], NODE_TO_OTHERS[1]]
             .iter()
-            .any(|place| !is_heard(links[*place]));
-        let decides =
-            is_alive && (block || (is_missed && self.0 != Mutant::MissedHeartbeatStaysIdle));
-        let age = |is_reset: bool, age: u8| if is_reset { 0 } else { FULL.min(age + 1) };
-        let is_broken = |needs: &&[usize]| needs.iter().any(|place| links[*place] == Link::Refused);
+            .any(|index| !is_heard(links[*index]));
+        let decides_block = hears_voting_quorum
+            && (is_block_due
+                || (is_heartbeat_missed && self.0 != Mutant::MissedHeartbeatStaysIdle));
+
+        let advance = |is_reset: bool, ticks: u8| {
+            if is_reset {
+                0
+            } else {
+                FULL_VETO_TICKS.min(ticks + 1)
+            }
+        };
+        let has_refused_link = |needed_links: &&[usize]| {
+            needed_links
+                .iter()
+                .any(|index| links[*index] == Link::Refused)
+        };
         VetoState {
             links,
-            witness_sealed: last.witness_sealed,
-            reported: match links[TO_WITNESS] {
-                Link::Up => OF_WITNESS.map(|place| self.is_exit(links[place])),
-                _ if self.0 == Mutant::StaleWitness => last.reported,
+            is_witness_sealed: last.is_witness_sealed,
+            exits_reported_by_witness: match links[NODE_TO_WITNESS] {
+                Link::Up => WITNESS_TO_OTHERS.map(|index| self.is_exit(links[index])),
+                _ if self.0 == Mutant::StaleWitness => last.exits_reported_by_witness,
                 _ => [false; 2],
             },
-            decided: age(decides, last.decided),
-            contact: age(has_contact, last.contact),
-            alone: age(is_alive, last.alone),
-            was_split: QUORUMS.iter().all(is_broken),
-            overlooked: is_alive && is_missed && !decides,
+            ticks_since_block: advance(decides_block, last.ticks_since_block),
+            ticks_since_believed_contact: advance(has_contact, last.ticks_since_believed_contact),
+            ticks_since_real_contact: advance(hears_voting_quorum, last.ticks_since_real_contact),
+            was_split: LINKS_OF_QUORUMS.iter().all(has_refused_link),
+            was_failure_overlooked: hears_voting_quorum && is_heartbeat_missed && !decides_block,
         }
     }
 }
@@ -166,12 +200,12 @@ fn is_heard(link: Link) -> bool {
 
 /// Returns whether the node hears a quorum, itself included.
 fn hears_quorum(state: &VetoState, witness_counts: bool) -> bool {
-    let others = OWN
+    let others = NODE_TO_OTHERS
         .iter()
-        .filter(|place| is_heard(state.links[**place]))
+        .filter(|index| is_heard(state.links[**index]))
         .count();
-    let witness = witness_counts && is_heard(state.links[TO_WITNESS]);
-    1 + others + usize::from(witness) >= quorum(N)
+    let witness = witness_counts && is_heard(state.links[NODE_TO_WITNESS]);
+    1 + others + usize::from(witness) >= quorum(MEMBERS)
 }
 
 impl Model for SealVeto {
@@ -179,40 +213,42 @@ impl Model for SealVeto {
     type Action = VetoEvent;
 
     fn init_states(&self) -> Vec<VetoState> {
-        let state = |witness_sealed| VetoState {
+        let state = |is_witness_sealed| VetoState {
             links: [Link::Up; 5],
-            witness_sealed,
-            reported: [false; 2],
-            decided: 0,
-            contact: 0,
-            alone: 0,
+            is_witness_sealed,
+            exits_reported_by_witness: [false; 2],
+            ticks_since_block: 0,
+            ticks_since_believed_contact: 0,
+            ticks_since_real_contact: 0,
             was_split: false,
-            overlooked: false,
+            was_failure_overlooked: false,
         };
         vec![state(false), state(true)]
     }
 
     fn actions(&self, state: &VetoState, events: &mut Vec<VetoEvent>) {
-        events.extend([false, true].map(|block| VetoEvent::Tick { block }));
-        for (place, link) in state.links.into_iter().enumerate() {
-            // How the connection to the witness ends makes no difference, nor does a relay on both sides.
+        events.extend([false, true].map(|is_block_due| VetoEvent::Tick { is_block_due }));
+
+        for (index, link) in state.links.into_iter().enumerate() {
+            // Two cases are left out because they make no difference: how the connection to the
+            // witness ends, and relays on the witness's connections as well as on the node's.
             let next: &[Link] = match link {
-                Link::Up if place == TO_WITNESS => &[Link::Silent],
+                Link::Up if index == NODE_TO_WITNESS => &[Link::Silent],
                 Link::Up => &[Link::Silent, Link::Closing],
-                Link::Refused if OWN.contains(&place) => &[Link::Up, Link::Relayed],
+                Link::Refused if NODE_TO_OTHERS.contains(&index) => &[Link::Up, Link::Relayed],
                 Link::Relayed => &[Link::Up, Link::RelaySilent],
                 _ => &[Link::Up],
             };
-            events.extend(next.iter().map(|link| VetoEvent::Change(place, *link)));
+            events.extend(next.iter().map(|link| VetoEvent::Change(index, *link)));
         }
     }
 
     fn next_state(&self, last: &VetoState, event: VetoEvent) -> Option<VetoState> {
         Some(match event {
-            VetoEvent::Tick { block } => self.tick(last, block),
-            VetoEvent::Change(place, link) => {
+            VetoEvent::Tick { is_block_due } => self.tick(last, is_block_due),
+            VetoEvent::Change(index, link) => {
                 let mut state = *last;
-                state.links[place] = link;
+                state.links[index] = link;
                 state
             }
         })
@@ -221,16 +257,18 @@ impl Model for SealVeto {
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::<Self>::always(NO_EARLY_SEAL, |model, state| {
-                !model.seals(state) || state.alone == FULL || state.was_split
+                !model.would_seal(state)
+                    || state.ticks_since_real_contact == FULL_VETO_TICKS
+                    || state.was_split
             }),
             Property::<Self>::always(VETO_ENDS, |model, state| {
-                state.alone < FULL
-                    || hears_quorum(state, !state.witness_sealed)
-                    || model.seals(state)
+                state.ticks_since_real_contact < FULL_VETO_TICKS
+                    || hears_quorum(state, !state.is_witness_sealed)
+                    || model.would_seal(state)
             }),
-            Property::<Self>::always(FAILURE_IS_FOUND, |_, state| !state.overlooked),
+            Property::<Self>::always(FAILURE_IS_FOUND, |_, state| !state.was_failure_overlooked),
             Property::<Self>::sometimes(EXITS_SHORTEN, |model, state| {
-                model.seals(state) && state.alone < FULL
+                model.would_seal(state) && state.ticks_since_real_contact < FULL_VETO_TICKS
             }),
         ]
     }

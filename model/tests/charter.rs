@@ -60,7 +60,7 @@ fn two_authorities_complete_one_recovery_record() {
 }
 
 #[test]
-fn under_byzantine_the_operator_completes_one_draft() {
+fn under_the_byzantine_fault_model_the_operator_completes_at_most_one_draft() {
     let check = |n, mutant| Split { n, mutant }.checker().spawn_bfs().join();
     for n in 1..=10 {
         check(n, Mutant::None).assert_properties();

@@ -7,7 +7,7 @@ use axolotl_model::{
 use stateright::{Checker, HasDiscoveries, Model};
 
 #[test]
-fn waiting_never_changes_money_or_permissions() {
+fn money_and_permissions_never_change_without_an_approval() {
     let checker = ParamsTheft(Mutant::None).checker().spawn_bfs().join();
     println!("{} states", checker.unique_state_count());
     assert!(checker.is_done());

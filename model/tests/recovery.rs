@@ -135,7 +135,7 @@ fn of_two_copies_under_a_lease_one_recovers() {
 }
 
 #[test]
-fn a_take_over_goes_on_with_what_may_be_signed() {
+fn a_take_over_continues_a_draft_that_may_have_been_signed() {
     holds(bounds::TAKE_OVER_OF_4);
 }
 
@@ -193,7 +193,7 @@ fn symmetry_hides_nothing(bounds: Bounds) {
 }
 
 #[test]
-fn states_taken_together_have_the_same_future() {
+fn states_merged_by_symmetry_have_the_same_future() {
     symmetry_hides_nothing(bounds::LIAR);
     symmetry_hides_nothing(bounds::RESTORED);
 }

@@ -29,7 +29,7 @@ fn split_worlds(mutant: Mutant) -> Vec<(usize, usize)> {
 }
 
 #[test]
-fn a_number_has_one_decision() {
+fn a_valid_threshold_never_signs_two_decisions_with_one_number() {
     assert_eq!(split_worlds(Mutant::None), []);
 }
 

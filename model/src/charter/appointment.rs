@@ -1,5 +1,6 @@
-//! The old authority and two of four owners want a usurper appointed. Once the other two have left, they join in. A node learns of
-//! that change at any later time.
+//! The old authority and two of four owners try to appoint a usurper as the registry. The other two
+//! owners sign for the usurper too, but only after they have been replaced. A node learns of the
+//! change of owners at any later time.
 
 use stateright::{Model, Property};
 
@@ -7,26 +8,27 @@ use crate::rules::{self, Mutant};
 
 /// A node that knows the current owners is not bound to the usurper.
 pub const NO_USURPER: &str = "a synced node obeys no usurper";
-/// The case that lapsing exists for.
+/// A node that is behind can be bound to the usurper, which is why appointments lapse when the
+/// owners change.
 pub const MISLED: &str = "former owners mislead a syncing node";
 
 /// Keys of the first and the second owner set, as bits.
-const OWNERS: [u8; 2] = [0b00_1111, 0b11_0011];
+const OWNER_KEYS: [u8; 2] = [0b00_1111, 0b11_0011];
 /// The key of the old authority.
-const AUTHORITY: u8 = 1 << 6;
+const AUTHORITY_KEY: u8 = 1 << 6;
 /// The keys that sign for the usurper while each set is in force.
-const HOSTILE: [u8; 2] = [0b0011 | AUTHORITY, 0b1111 | AUTHORITY];
+const HOSTILE_KEYS: [u8; 2] = [0b0011 | AUTHORITY_KEY, 0b1111 | AUTHORITY_KEY];
 
 /// A state of the world.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct AppointmentState {
     /// The owner set in force.
-    current: usize,
+    current_owner_set: usize,
     /// The owner set that the node knows.
-    known: usize,
-    /// The keys that have signed an appointment that names each set.
-    signed: [u8; 2],
-    is_bound: bool,
+    known_owner_set: usize,
+    /// For each owner set, the keys that have signed an appointment naming that set.
+    signers_by_set: [u8; 2],
+    is_bound_to_usurper: bool,
 }
 
 /// One event.
@@ -56,10 +58,10 @@ impl Model for Appointments {
 
     fn actions(&self, state: &AppointmentState, events: &mut Vec<AppointmentEvent>) {
         events.extend([AppointmentEvent::ChangeOwners, AppointmentEvent::Sync]);
-        for set in 0..OWNERS.len() {
+        for set in 0..OWNER_KEYS.len() {
             let keys = (0..7)
                 .map(|bit| 1 << bit)
-                .filter(|key| HOSTILE[state.current] & key != 0);
+                .filter(|key| HOSTILE_KEYS[state.current_owner_set] & key != 0);
             events.extend(keys.map(|key| AppointmentEvent::Sign(key, set)));
             events.push(AppointmentEvent::Show(set));
         }
@@ -72,23 +74,25 @@ impl Model for Appointments {
     ) -> Option<AppointmentState> {
         let mut state = *last;
         match event {
-            AppointmentEvent::Sign(key, set) => state.signed[set] |= key,
+            AppointmentEvent::Sign(key, set) => state.signers_by_set[set] |= key,
             AppointmentEvent::Show(set) => {
-                let counted = OWNERS[set]
-                    | if self.0 == Mutant::AuthorityAppoints {
-                        AUTHORITY
-                    } else {
-                        0
-                    };
-                let approving = (state.signed[set] & counted).count_ones() as usize;
-                let is_current = set == state.known || self.0 == Mutant::FormerOwnersAppoint;
-                state.is_bound |= is_current && rules::owners_consent(self.0, approving, 4);
+                let counted_keys = if self.0 == Mutant::AuthorityAppoints {
+                    OWNER_KEYS[set] | AUTHORITY_KEY
+                } else {
+                    OWNER_KEYS[set]
+                };
+                let approvals = (state.signers_by_set[set] & counted_keys).count_ones() as usize;
+                let is_current =
+                    set == state.known_owner_set || self.0 == Mutant::FormerOwnersAppoint;
+                state.is_bound_to_usurper |=
+                    is_current && rules::owners_consent(self.0, approvals, 4);
             }
-            AppointmentEvent::ChangeOwners => state.current = 1,
+            AppointmentEvent::ChangeOwners => state.current_owner_set = 1,
             AppointmentEvent::Sync => {
-                state.is_bound &=
-                    state.known == state.current || self.0 == Mutant::AppointmentNeverLapses;
-                state.known = state.current;
+                // The appointment lapses when the node learns that the owners have changed.
+                state.is_bound_to_usurper &= state.known_owner_set == state.current_owner_set
+                    || self.0 == Mutant::AppointmentNeverLapses;
+                state.known_owner_set = state.current_owner_set;
             }
         }
         Some(state)
@@ -97,9 +101,9 @@ impl Model for Appointments {
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::<Self>::always(NO_USURPER, |_, state| {
-                !state.is_bound || state.known < state.current
+                !state.is_bound_to_usurper || state.known_owner_set < state.current_owner_set
             }),
-            Property::<Self>::sometimes(MISLED, |_, state| state.is_bound),
+            Property::<Self>::sometimes(MISLED, |_, state| state.is_bound_to_usurper),
         ]
     }
 }

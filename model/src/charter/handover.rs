@@ -1,5 +1,6 @@
-//! The owners appoint a registry while the old one recovers four sealed validators. Both go on working. The block that they adopt
-//! changes the owners, and a validator may learn at any time that it is final.
+//! The owners appoint a registry while the old registry recovers four sealed validators. Both
+//! registries keep working. The block that the recovery adopts changes the owners, and a validator
+//! may learn at any time that this block is final.
 
 use stateright::{Model, Property};
 
@@ -14,25 +15,28 @@ pub const RECOVERS: &str = "the appointee recovers";
 
 const VALIDATORS: u32 = 4;
 const QUORUM: u32 = 3;
-const ACKNOWLEDGEMENTS: u32 = VALIDATORS - QUORUM + 1;
+/// The acknowledgements that complete a draft: enough to share a validator with every quorum.
+const REQUIRED_ACKNOWLEDGEMENTS: u32 = VALIDATORS - QUORUM + 1;
 
-/// A state of the world. Sets of validators are bits.
+/// A state of the world. Sets of validators are bit masks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct HandoverState {
-    obey_appointee: u8,
-    know_later_owners: u8,
-    /// Those that have answered the appointee, and whether one of them had the old draft.
-    answered: (u8, bool),
-    /// Whether the appointee's draft is the old one; `None` before it has chosen.
-    keeps_draft: Option<bool>,
-    acknowledged_old: u8,
-    acknowledged_new: u8,
+    obeying_appointee: u8,
+    knowing_later_owners: u8,
+    answered_appointee: u8,
+    /// Whether a validator had staged the old registry's draft when it answered the appointee.
+    is_old_draft_reported: bool,
+    /// Whether the appointee continues with the old registry's draft; `None` until the appointee
+    /// has chosen.
+    keeps_old_draft: Option<bool>,
+    acknowledged_old_registry: u8,
+    acknowledged_appointee: u8,
 }
 
 impl HandoverState {
-    fn appointee_completes(&self, keeps_draft: bool) -> bool {
-        self.keeps_draft == Some(keeps_draft)
-            && self.acknowledged_new.count_ones() >= ACKNOWLEDGEMENTS
+    fn appointee_completes(&self, keeps_old_draft: bool) -> bool {
+        self.keeps_old_draft == Some(keeps_old_draft)
+            && self.acknowledged_appointee.count_ones() >= REQUIRED_ACKNOWLEDGEMENTS
     }
 }
 
@@ -73,37 +77,36 @@ impl Model for Handover {
     }
 
     fn next_state(&self, last: &HandoverState, event: HandoverEvent) -> Option<HandoverState> {
-        let (mut state, (answered, saw_draft)) = (*last, last.answered);
-        let needed = if self.0 == Mutant::AppointeeWithoutQuorum {
-            ACKNOWLEDGEMENTS
+        let mut state = *last;
+        let required_answers = if self.0 == Mutant::AppointeeWithoutQuorum {
+            REQUIRED_ACKNOWLEDGEMENTS
         } else {
             QUORUM
         };
+        let has_enough_answers = last.answered_appointee.count_ones() >= required_answers;
+
         match event {
-            HandoverEvent::Meet(node) if state.know_later_owners & node == 0 => {
-                state.obey_appointee |= node;
-                state.answered = (
-                    answered | node,
-                    saw_draft || state.acknowledged_old & node != 0,
-                );
+            HandoverEvent::Meet(node) if state.knowing_later_owners & node == 0 => {
+                state.obeying_appointee |= node;
+                state.answered_appointee |= node;
+                state.is_old_draft_reported |= state.acknowledged_old_registry & node != 0;
             }
-            HandoverEvent::Choose
-                if state.keeps_draft.is_none() && answered.count_ones() >= needed =>
-            {
-                state.keeps_draft = Some(saw_draft && self.0 != Mutant::AppointeeIgnoresDraft);
+            HandoverEvent::Choose if state.keeps_old_draft.is_none() && has_enough_answers => {
+                state.keeps_old_draft =
+                    Some(state.is_old_draft_reported && self.0 != Mutant::AppointeeIgnoresDraft);
             }
-            HandoverEvent::Stage(node) if state.obey_appointee & node == 0 => {
-                state.acknowledged_old |= node;
+            HandoverEvent::Stage(node) if state.obeying_appointee & node == 0 => {
+                state.acknowledged_old_registry |= node;
             }
             HandoverEvent::Stage(node)
-                if state.keeps_draft.is_some() && state.know_later_owners & node == 0 =>
+                if state.keeps_old_draft.is_some() && state.knowing_later_owners & node == 0 =>
             {
-                state.acknowledged_new |= node;
+                state.acknowledged_appointee |= node;
             }
             HandoverEvent::Learn(node) => {
-                state.know_later_owners |= node;
+                state.knowing_later_owners |= node;
                 if self.0 == Mutant::AppointmentLapsesEarly {
-                    state.obey_appointee &= !node;
+                    state.obeying_appointee &= !node;
                 }
             }
             _ => return None,
@@ -115,7 +118,7 @@ impl Model for Handover {
         vec![
             Property::<Self>::always(ONE_RECORD, |_, state| {
                 !state.appointee_completes(false)
-                    || state.acknowledged_old.count_ones() < ACKNOWLEDGEMENTS
+                    || state.acknowledged_old_registry.count_ones() < REQUIRED_ACKNOWLEDGEMENTS
             }),
             Property::<Self>::sometimes(CONTINUES, |_, state| state.appointee_completes(true)),
             Property::<Self>::sometimes(RECOVERS, |_, state| state.appointee_completes(false)),

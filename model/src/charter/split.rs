@@ -1,5 +1,7 @@
-//! Under `byzantine`, a registry's operator shows two drafts to any validators in any order. As many validators as the chain
-//! tolerates are his, and sign anything. Every owner has a spare, so each complete draft would continue the chain.
+//! Under the fault model `byzantine`, a registry's operator shows two recovery drafts to any
+//! validators in any order. The operator controls as many validators as the chain tolerates, and
+//! these sign anything. Every owner has a spare node, so each complete draft would continue the
+//! chain.
 
 use axolotl_common::{FaultModel, QuorumRule};
 use stateright::{Model, Property};
@@ -8,41 +10,45 @@ use crate::rules::Mutant;
 
 /// At most one draft gets enough acknowledgements.
 pub const NO_FORK: &str = "the operator completes at most one draft";
-/// The survivors of a complete draft include an honest member of the quorum that decided the last block.
+/// The survivors of a complete draft include an honest member of the quorum that decided the last
+/// block.
 pub const NO_LOSS: &str = "an honest survivor reports the final block";
 /// The rule leaves a way to recover.
 pub const COMPLETES: &str = "a draft is completed";
 
-const RULE: QuorumRule = QuorumRule::Byzantine;
+const QUORUM_RULE: QuorumRule = QuorumRule::Byzantine;
 
 /// The model.
 #[derive(Clone, Copy, Debug)]
 pub struct Split {
-    /// Validators. The first ones lie, and the first quorum has decided a block.
+    /// Number of validators. Those with the lowest indices lie, and the quorum with the lowest
+    /// indices has decided a block.
     pub n: usize,
     /// The broken rule.
     pub mutant: Mutant,
 }
 
 impl Split {
+    /// Returns the validators that the operator controls, as a bit mask.
     fn liars(self) -> u16 {
-        (1 << RULE.byzantine_faults(self.n)) - 1
+        (1 << QUORUM_RULE.byzantine_faults(self.n)) - 1
     }
 
+    /// Returns whether a draft with these signers has enough acknowledgements.
     fn is_complete(self, signers: u16) -> bool {
-        let needed = match self.mutant {
-            Mutant::FaultModelIgnored => FaultModel::Crash.enforced_survivors(RULE, self.n),
-            Mutant::MarginSuffices => FaultModel::Byzantine.required_survivors(RULE, self.n),
-            _ => FaultModel::Byzantine.enforced_survivors(RULE, self.n),
+        let required_signers = match self.mutant {
+            Mutant::FaultModelIgnored => FaultModel::Crash.enforced_survivors(QUORUM_RULE, self.n),
+            Mutant::MarginSuffices => FaultModel::Byzantine.required_survivors(QUORUM_RULE, self.n),
+            _ => FaultModel::Byzantine.enforced_survivors(QUORUM_RULE, self.n),
         };
-        signers.count_ones() as usize >= needed
+        signers.count_ones() as usize >= required_signers
     }
 }
 
 impl Model for Split {
     /// The signers of each draft, as bits.
     type State = [u16; 2];
-    /// A draft is shown to a validator.
+    /// The index of a draft, and the index of the validator to which it is shown.
     type Action = (usize, usize);
 
     fn init_states(&self) -> Vec<Self::State> {
@@ -56,8 +62,10 @@ impl Model for Split {
     fn next_state(&self, last: &Self::State, (draft, node): Self::Action) -> Option<Self::State> {
         let mut signers = *last;
         signers[draft] |= 1 << node;
-        (signers[1 - draft] & (1 << node) == 0 || self.mutant == Mutant::SecondDraftStaged)
-            .then_some(signers)
+
+        let has_signed_other_draft = signers[1 - draft] & (1 << node) != 0;
+        let may_sign = !has_signed_other_draft || self.mutant == Mutant::SecondDraftStaged;
+        may_sign.then_some(signers)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
@@ -66,8 +74,8 @@ impl Model for Split {
                 !drafts.iter().all(|signers| model.is_complete(*signers))
             }),
             Property::<Self>::always(NO_LOSS, |model, [signers, _]| {
-                let locked = ((1 << RULE.quorum(model.n)) - 1) & !model.liars();
-                !model.is_complete(*signers) || signers & locked != 0
+                let honest_deciders = ((1 << QUORUM_RULE.quorum(model.n)) - 1) & !model.liars();
+                !model.is_complete(*signers) || signers & honest_deciders != 0
             }),
             Property::<Self>::sometimes(COMPLETES, |model, [signers, _]| {
                 model.is_complete(*signers)

@@ -1,4 +1,4 @@
-//! Every state of a world, and the shortest history to what must not happen.
+//! A breadth-first search of a world's states, which finds the shortest history to a violation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,26 +17,29 @@ pub struct Exploration {
     pub overrun: Option<Vec<Move>>,
 }
 
-struct Visited {
+struct VisitedState {
     chain: TheftState,
-    /// The state before it on the shortest history, and the move.
-    from: Option<(usize, Move)>,
-    /// All states before it.
-    before: Vec<usize>,
+    /// The index of the previous state on the shortest history, and the move that leads from there.
+    reached_by: Option<(usize, Move)>,
+    /// The indexes of all states with a move to this one.
+    predecessors: Vec<usize>,
 }
 
-/// Visits every state of a world, the nearest first, up to the first violation. Then checks that each state has a way
-/// back to a chain whose validators all vote.
+/// Visits every state of a world, the nearest first, up to the first violation. Then checks that
+/// each state has a way back to a chain whose validators all vote.
 pub fn explore(theft: &Theft) -> Exploration {
     let start = theft.start();
-    let mut known = BTreeMap::from([(start.representative(), 0)]);
-    let mut visited = vec![Visited {
+    let mut index_of_state = BTreeMap::from([(start.representative(), 0)]);
+    let mut visited = vec![VisitedState {
         chain: start,
-        from: None,
-        before: Vec::new(),
+        reached_by: None,
+        predecessors: Vec::new(),
     }];
     let mut moves = BTreeSet::new();
-    let (mut violation, mut overrun) = (None, None);
+    let mut violation = None;
+    let mut overrun = None;
+
+    // `visited` is also the queue: the states from index `next` on are not expanded yet.
     let mut next = 0;
     while next < visited.len() && violation.is_none() {
         let chain = visited[next].chain.clone();
@@ -47,24 +50,29 @@ pub fn explore(theft: &Theft) -> Exploration {
             Some(end) => violation = Some((end, history(&visited, next))),
             None => {}
         }
+
         for (step, after) in theft.moves(&chain) {
             moves.insert(step);
-            let place = *known.entry(after.representative()).or_insert(visited.len());
-            if place == visited.len() {
-                visited.push(Visited {
+            let index = *index_of_state
+                .entry(after.representative())
+                .or_insert(visited.len());
+            if index == visited.len() {
+                visited.push(VisitedState {
                     chain: after,
-                    from: Some((next, step)),
-                    before: Vec::new(),
+                    reached_by: Some((next, step)),
+                    predecessors: Vec::new(),
                 });
             }
-            visited[place].before.push(next);
+            visited[index].predecessors.push(next);
         }
         next += 1;
     }
+
     if violation.is_none() {
-        let lost = without_way_back(theft, &visited);
-        violation = lost.map(|lost| (Ending::NoWayBack, history(&visited, lost)));
+        let dead_end = first_without_way_back(theft, &visited);
+        violation = dead_end.map(|dead_end| (Ending::NoWayBack, history(&visited, dead_end)));
     }
+
     Exploration {
         states: visited.len(),
         moves,
@@ -73,30 +81,37 @@ pub fn explore(theft: &Theft) -> Exploration {
     }
 }
 
-fn history(visited: &[Visited], to: usize) -> Vec<Move> {
+/// Returns the shortest sequence of moves from the start to the state with index `target`.
+fn history(visited: &[VisitedState], target: usize) -> Vec<Move> {
     let mut moves = Vec::new();
-    let mut at = to;
-    while let Some((before, step)) = visited[at].from {
+    let mut index = target;
+    while let Some((parent, step)) = visited[index].reached_by {
         moves.push(step);
-        at = before;
+        index = parent;
     }
     moves.reverse();
     moves
 }
 
-/// Returns the nearest state from which no order of events makes the chain whole. A history that has ended needs no
-/// way back.
-fn without_way_back(theft: &Theft, visited: &[Visited]) -> Option<usize> {
-    let is_end = |one: &Visited| one.chain.end.is_some() || theft.is_whole(&one.chain);
-    let mut returns: Vec<bool> = visited.iter().map(is_end).collect();
-    let mut waiting: Vec<usize> = (0..visited.len()).filter(|at| returns[*at]).collect();
-    while let Some(at) = waiting.pop() {
-        for before in &visited[at].before {
-            if !returns[*before] {
-                returns[*before] = true;
-                waiting.push(*before);
+/// Returns the index of the nearest state from which no order of events leads to a chain whose
+/// validators all vote. A history that has ended needs no way back.
+fn first_without_way_back(theft: &Theft, visited: &[VisitedState]) -> Option<usize> {
+    let needs_no_way_back =
+        |state: &VisitedState| state.chain.end.is_some() || theft.is_whole(&state.chain);
+    let mut has_way_back: Vec<bool> = visited.iter().map(needs_no_way_back).collect();
+    let mut worklist: Vec<usize> = (0..visited.len())
+        .filter(|index| has_way_back[*index])
+        .collect();
+
+    // Walk the moves backwards: a state has a way back if any of its successors has one.
+    while let Some(index) = worklist.pop() {
+        for predecessor in &visited[index].predecessors {
+            if !has_way_back[*predecessor] {
+                has_way_back[*predecessor] = true;
+                worklist.push(*predecessor);
             }
         }
     }
-    returns.iter().position(|returns| !returns)
+
+    has_way_back.iter().position(|can_heal| !can_heal)
 }

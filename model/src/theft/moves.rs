@@ -1,4 +1,4 @@
-//! Everything that may happen next.
+//! The moves that are possible in a state of the theft model, and their effects.
 
 use axolotl_common::membership::SeatChangeCounts;
 
@@ -6,14 +6,14 @@ use super::{Conflict, Contact, Ending, HonestNode, Theft, TheftState};
 use crate::rules::{self, ChangeFacts};
 
 /// Seats that the thief adds at once: enough to leave the old validators without a quorum.
-const ADDED: u8 = 3;
+const SEATS_ADDED_AT_ONCE: u8 = 3;
 
 /// Who signs a change of the validators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Signer {
     /// The thief, with the stolen key.
     Thief,
-    /// The true registry; after the appointment, that of the successor.
+    /// The true registry. After the appointment, this is the successor's registry.
     Registry,
 }
 
@@ -23,30 +23,30 @@ pub struct PlannedChange {
     /// Honest validators that lose their seat, one bit each.
     pub loses: u8,
     /// Seats that the thief's nodes and dead keys lose.
-    pub frees: u8,
+    pub freed_seats: u8,
     /// Spares that gain a seat, one bit each.
     pub gains: u8,
     /// Seats for nodes of the thief, which accept them.
-    pub stolen: u8,
+    pub stolen_seats: u8,
     /// Seats for keys that belong to no node.
-    pub dead: u8,
+    pub dead_seats: u8,
     /// The validators that lose their seat approve.
     pub is_approved: bool,
-    /// The record has the greatest number that there is.
-    pub is_last: bool,
+    /// The record has the highest possible number.
+    pub has_highest_number: bool,
 }
 
 impl PlannedChange {
-    fn gained(self) -> usize {
-        self.gains.count_ones() as usize + usize::from(self.stolen + self.dead)
+    fn seats_gained(self) -> usize {
+        self.gains.count_ones() as usize + usize::from(self.stolen_seats + self.dead_seats)
     }
 
-    fn lost(self) -> usize {
-        self.loses.count_ones() as usize + usize::from(self.frees)
+    fn seats_lost(self) -> usize {
+        self.loses.count_ones() as usize + usize::from(self.freed_seats)
     }
 }
 
-/// One move. Nodes are identified by their place.
+/// One move. Nodes are identified by their index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Move {
     /// A node fails.
@@ -95,7 +95,8 @@ pub enum Move {
         /// Who signed the record, and chose the new validators.
         by: Signer,
     },
-    /// The holders of the offline keys accept a loss, and the successor's registry continues with the survivors.
+    /// The holders of the offline keys accept a loss, and the successor's registry continues with
+    /// the survivors.
     AcceptLoss,
     /// The thief continues from a forced record, with nodes of his own.
     Force,
@@ -106,13 +107,13 @@ pub enum Move {
     },
 }
 
-fn has(nodes: u8, node: usize) -> bool {
-    nodes >> node & 1 == 1
+fn contains_node(node_mask: u8, node: usize) -> bool {
+    node_mask >> node & 1 == 1
 }
 
 impl Theft {
     fn quorum(&self, chain: &TheftState) -> usize {
-        self.world.quorum.quorum(chain.size())
+        self.world.quorum.quorum(chain.seat_count())
     }
 
     /// Returns every possible move with the state after it.
@@ -121,22 +122,27 @@ impl Theft {
         if chain.end.is_some() {
             return moves;
         }
-        for node in 0..chain.places.len() {
-            self.moves_of(chain, node, &mut moves);
+
+        for node in 0..chain.honest_nodes.len() {
+            self.push_node_moves(chain, node, &mut moves);
         }
-        self.moves_of_people(chain, &mut moves);
-        if !chain.is_exhausted {
-            for (by, change) in self.changes(chain) {
+        self.push_appointment_moves(chain, &mut moves);
+        if !chain.are_numbers_exhausted {
+            for (by, change) in self.signed_changes(chain) {
                 if self.is_carried(chain, by, change) {
                     moves.push((Move::Carry { by, change }, self.carry(chain, by, change)));
                 }
             }
-            self.recoveries(chain, &mut moves);
+            self.push_recovery_moves(chain, &mut moves);
         }
-        let mut members = chain.places.iter().filter(|place| place.is_member);
-        let has_sealed_member = members.any(|place| place.contact == Contact::Cut);
-        // Validators that hear a quorum refuse to seal. One that is cut off does not.
-        if chain.voting() >= self.quorum(chain)
+
+        // A forced record needs a sealed member. Validators that hear a quorum refuse to seal, but
+        // a validator that is cut off does not refuse.
+        let has_sealed_member = chain
+            .honest_nodes
+            .iter()
+            .any(|honest| honest.is_member && honest.contact == Contact::Cut);
+        if chain.voting_count() >= self.quorum(chain)
             && rules::takes_forced(self.mutant, has_sealed_member, !self.world.offline_keys)
         {
             let mut after = chain.clone();
@@ -146,316 +152,408 @@ impl Theft {
         moves
     }
 
-    fn moves_of(&self, chain: &TheftState, node: usize, moves: &mut Vec<(Move, TheftState)>) {
-        let place = chain.places[node];
+    /// Adds the moves that concern a single honest node.
+    fn push_node_moves(
+        &self,
+        chain: &TheftState,
+        node: usize,
+        moves: &mut Vec<(Move, TheftState)>,
+    ) {
+        let honest = chain.honest_nodes[node];
         let mut push = |step, change: &dyn Fn(&mut TheftState)| {
             let mut after = chain.clone();
             change(&mut after);
             moves.push((step, after));
         };
-        if place.is_member && place.contact != Contact::Down && chain.failures > 0 {
+
+        if honest.is_member && honest.contact != Contact::Down && chain.remaining_failures > 0 {
             push(Move::Fail { node }, &|after| {
-                after.failures -= 1;
-                after.places[node].contact = Contact::Down;
+                after.remaining_failures -= 1;
+                after.honest_nodes[node].contact = Contact::Down;
             });
         }
-        if place.is_member && place.contact == Contact::Connected && chain.cuts > 0 {
+        if honest.is_member && honest.contact == Contact::Connected && chain.remaining_cuts > 0 {
             push(Move::CutOff { node }, &|after| {
-                after.cuts -= 1;
-                after.places[node].contact = Contact::Cut;
+                after.remaining_cuts -= 1;
+                after.honest_nodes[node].contact = Contact::Cut;
             });
         }
-        if place.contact == Contact::Down && chain.restarts > 0 {
+        if honest.contact == Contact::Down && chain.remaining_restarts > 0 {
             push(Move::Restart { node }, &|after| {
-                after.restarts -= 1;
-                after.places[node].contact = Contact::Connected;
+                after.remaining_restarts -= 1;
+                after.honest_nodes[node].contact = Contact::Connected;
             });
         }
-        if place.contact == Contact::Cut {
+        if honest.contact == Contact::Cut {
             push(Move::Return { node }, &|after| {
-                after.places[node].contact = Contact::Connected;
+                after.honest_nodes[node].contact = Contact::Connected;
             });
         }
-        if place.contact != Contact::Connected {
+
+        if honest.contact != Contact::Connected {
             return;
         }
-        if place.conflict == Conflict::Unseen {
+        if honest.conflict == Conflict::Unseen {
             push(Move::Follow { node }, &|after| {
                 self.meet_conflict(after, node);
             });
         }
-        if place.is_behind && place.conflict == Conflict::None {
-            let mut others = (0..chain.places.len()).filter(|other| *other != node);
-            // The node finds those alive that lost their seats meanwhile.
-            let would_vote = !others.any(|other| {
-                let other = chain.places[other];
-                other.is_dismissed && other.contact != Contact::Down
-            });
+
+        if honest.is_behind && honest.conflict == Conflict::None {
+            // The node would vote against the missed change if it finds a node running that
+            // has lost its seat meanwhile.
+            let is_dismissed_node_alive = (0..chain.honest_nodes.len())
+                .filter(|other| *other != node)
+                .any(|other| {
+                    let other = chain.honest_nodes[other];
+                    other.has_lost_seat && other.contact != Contact::Down
+                });
+            let would_vote = !is_dismissed_node_alive;
             let follows = rules::follows(self.mutant, would_vote);
-            push(Move::Follow { node }, &|after| match follows {
-                true => {
-                    after.places[node].is_behind = false;
-                    after.places[node].obeys_successor |= after.is_proven;
+            push(Move::Follow { node }, &|after| {
+                if follows {
+                    after.honest_nodes[node].is_behind = false;
+                    after.honest_nodes[node].obeys_successor |= after.is_successor_record_in_force;
+                } else {
+                    after.end = Some(Ending::LeftBehind);
                 }
-                false => after.end = Some(Ending::LeftBehind),
             });
         }
-        if chain.is_appointed && place.is_member && !place.obeys_successor {
+
+        if chain.is_successor_appointed && honest.is_member && !honest.obeys_successor {
             push(Move::Meet { node }, &|after| {
-                after.places[node].obeys_successor = true;
+                after.honest_nodes[node].obeys_successor = true;
             });
         }
-        // The thief's record names an old base, and nothing else in it is right.
-        if place.is_member && rules::conflict_stops(self.mutant, false) {
+
+        // The thief shows a record that names an old base, and is invalid in every other way.
+        if honest.is_member && rules::conflict_stops(self.mutant, false) {
             push(Move::Contradict { node }, &|after| {
-                after.places[node].contact = Contact::Down;
-                after.restarts = 0;
+                after.honest_nodes[node].contact = Contact::Down;
+                after.remaining_restarts = 0;
             });
         }
     }
 
-    /// Shows a node the forced record that gave up its blocks. A quorum that ignores it continues the old chain for good.
+    /// Shows a node the forced record that abandoned its blocks. A quorum that ignores the record
+    /// continues the old chain for good.
     fn meet_conflict(&self, chain: &mut TheftState, node: usize) {
-        chain.places[node].conflict = match rules::conflict_stops(self.mutant, true) {
-            true => Conflict::Stopped,
-            false => Conflict::Ignored,
+        chain.honest_nodes[node].conflict = if rules::conflict_stops(self.mutant, true) {
+            Conflict::Stopped
+        } else {
+            Conflict::Ignored
         };
-        let ignores = |place: &&HonestNode| place.conflict == Conflict::Ignored;
-        if chain.places.iter().filter(ignores).count() >= self.quorum(chain) {
+
+        let ignores = |honest: &&HonestNode| honest.conflict == Conflict::Ignored;
+        if chain.honest_nodes.iter().filter(ignores).count() >= self.quorum(chain) {
             chain.end = Some(Ending::Forked);
         }
     }
 
-    fn moves_of_people(&self, chain: &TheftState, moves: &mut Vec<(Move, TheftState)>) {
+    /// Adds the appointment of a successor or, once all living validators obey the successor, the
+    /// end of the change delay.
+    fn push_appointment_moves(&self, chain: &TheftState, moves: &mut Vec<(Move, TheftState)>) {
         let mut after = chain.clone();
-        if self.world.offline_keys && !chain.is_appointed {
-            after.is_appointed = true;
+        if self.world.offline_keys && !chain.is_successor_appointed {
+            after.is_successor_appointed = true;
             moves.push((Move::Appoint, after));
-        } else if chain.is_appointed && !chain.has_waited {
-            let mut living = chain
-                .places
+        } else if chain.is_successor_appointed && !chain.is_change_delay_over {
+            let all_obey_successor = chain
+                .honest_nodes
                 .iter()
-                .filter(|place| place.is_member && place.contact != Contact::Down);
-            if living.all(|place| place.obeys_successor) {
-                after.has_waited = true;
+                .filter(|honest| honest.is_member && honest.contact != Contact::Down)
+                .all(|honest| honest.obeys_successor);
+            if all_obey_successor {
+                after.is_change_delay_over = true;
                 moves.push((Move::Wait, after));
             }
         }
     }
 
-    /// Returns the changes that somebody signs.
-    fn changes(&self, chain: &TheftState) -> Vec<(Signer, PlannedChange)> {
-        let nothing = PlannedChange::default();
+    /// Returns the changes that the thief or the registry may sign.
+    fn signed_changes(&self, chain: &TheftState) -> Vec<(Signer, PlannedChange)> {
+        let no_change = PlannedChange::default();
         let mut changes = Vec::new();
-        let members = (0..chain.places.len()).filter(|node| chain.places[*node].is_member);
-        let all = members.clone().fold(0u8, |all, node| all | 1 << node);
+        let members =
+            (0..chain.honest_nodes.len()).filter(|node| chain.honest_nodes[*node].is_member);
+        let member_mask = members.clone().fold(0u8, |mask, node| mask | 1 << node);
+
         if self.world.offline_keys {
+            // Remove one validator. Its seat goes to the thief, to a dead key, or to nobody.
             let mut thefts = Vec::new();
             for node in members.clone() {
-                for (stolen, dead) in [(1, 0), (0, 1), (0, 0)] {
+                for (stolen_seats, dead_seats) in [(1, 0), (0, 1), (0, 0)] {
                     thefts.push(PlannedChange {
                         loses: 1 << node,
-                        stolen,
-                        dead,
-                        ..nothing
+                        stolen_seats,
+                        dead_seats,
+                        ..no_change
                     });
                 }
             }
+
+            // Replace all validators with dead keys, or add seats for the thief or for dead keys.
             let raids = [
-                (all, 0, all.count_ones() as u8),
-                (0, ADDED, 0),
-                (0, 0, ADDED),
+                (member_mask, 0, member_mask.count_ones() as u8),
+                (0, SEATS_ADDED_AT_ONCE, 0),
+                (0, 0, SEATS_ADDED_AT_ONCE),
             ];
-            thefts.extend(raids.map(|(loses, stolen, dead)| PlannedChange {
-                loses,
-                stolen,
-                dead,
-                ..nothing
-            }));
+            thefts.extend(
+                raids.map(|(loses, stolen_seats, dead_seats)| PlannedChange {
+                    loses,
+                    stolen_seats,
+                    dead_seats,
+                    ..no_change
+                }),
+            );
+
             for change in thefts {
                 changes.push((Signer::Thief, change));
                 if rules::number_may_jump(self.mutant) {
-                    let is_last = true;
-                    changes.push((Signer::Thief, PlannedChange { is_last, ..change }));
+                    let has_highest_number = true;
+                    changes.push((
+                        Signer::Thief,
+                        PlannedChange {
+                            has_highest_number,
+                            ..change
+                        },
+                    ));
                 }
             }
         }
-        // Spares are alike: the first one stands for all.
-        let spare = chain.places.iter().position(|place| place.is_spare());
-        let Some(spare) = spare else { return changes };
+
+        // The registry heals with a spare. Spares are interchangeable, so try only the first.
+        let spare = chain
+            .honest_nodes
+            .iter()
+            .position(|honest| honest.is_spare());
+        let Some(spare) = spare else {
+            return changes;
+        };
         let heal = PlannedChange {
             gains: 1 << spare,
-            ..nothing
+            ..no_change
         };
         for node in members {
             // A validator that votes is replaced by its own consent: it is drained.
             let change = PlannedChange {
                 loses: 1 << node,
-                is_approved: chain.places[node].votes(),
+                is_approved: chain.honest_nodes[node].votes(),
                 ..heal
             };
             changes.push((Signer::Registry, change));
         }
-        if chain.stolen + chain.dead > 0 {
-            changes.push((Signer::Registry, PlannedChange { frees: 1, ..heal }));
+        if chain.stolen_seats + chain.dead_seats > 0 {
+            changes.push((
+                Signer::Registry,
+                PlannedChange {
+                    freed_seats: 1,
+                    ..heal
+                },
+            ));
         }
         changes
     }
 
     /// Returns whether a quorum votes for a change.
     fn is_carried(&self, chain: &TheftState, by: Signer, change: PlannedChange) -> bool {
-        let of_replaced = by == Signer::Thief || !chain.is_appointed;
-        let loses = (0..chain.places.len()).filter(|node| has(change.loses, *node));
-        let is_free = |node: &usize| change.is_approved || !chain.places[*node].votes();
+        let is_signed_by_stolen_key = by == Signer::Thief || !chain.is_successor_appointed;
+        let loses = (0..chain.honest_nodes.len()).filter(|node| contains_node(change.loses, *node));
+        let leaves_without_delay =
+            |node: &usize| change.is_approved || !chain.honest_nodes[*node].votes();
         let seats = SeatChangeCounts {
-            joining_validators: change.gained(),
-            leaving_validators: change.lost(),
+            joining_validators: change.seats_gained(),
+            leaving_validators: change.seats_lost(),
             leaving_with_own_approval: loses.clone().filter(|_| change.is_approved).count(),
             // The thief's nodes and dead keys are silent.
-            leaving_without_change_delay: loses.filter(is_free).count() + usize::from(change.frees),
+            leaving_without_change_delay: loses.filter(leaves_without_delay).count()
+                + usize::from(change.freed_seats),
         };
-        let votes = |place: &&HonestNode| {
+
+        let votes = |honest: &&HonestNode| {
             let facts = ChangeFacts {
                 seats,
-                is_accepted: change.dead == 0,
-                is_replaced: of_replaced && place.obeys_successor,
-                has_waited: chain.has_waited,
+                is_accepted: change.dead_seats == 0,
+                is_replaced: is_signed_by_stolen_key && honest.obeys_successor,
+                has_waited: chain.is_change_delay_over,
             };
-            place.votes() && rules::votes_for_change(self.mutant, facts)
+            honest.votes() && rules::votes_for_change(self.mutant, facts)
         };
-        let own = match by {
-            Signer::Thief => chain.stolen,
+
+        let thief_votes = match by {
+            Signer::Thief => chain.stolen_seats,
             Signer::Registry => 0,
         };
-        chain.places.iter().filter(votes).count() + own >= self.quorum(chain)
+        chain.honest_nodes.iter().filter(votes).count() + thief_votes >= self.quorum(chain)
     }
 
+    /// Returns the state after a change has taken force.
     fn carry(&self, chain: &TheftState, by: Signer, change: PlannedChange) -> TheftState {
         let mut after = chain.clone();
         after.end = match by {
-            Signer::Thief => self.judge(chain, change),
+            Signer::Thief => self.violation_by(chain, change),
             Signer::Registry => None,
         };
-        for (node, place) in after.places.iter_mut().enumerate() {
-            place.is_behind |= place.contact != Contact::Connected;
-            if has(change.loses, node) {
-                (place.is_member, place.is_dismissed) = (false, true);
+
+        for (node, honest) in after.honest_nodes.iter_mut().enumerate() {
+            honest.is_behind |= honest.contact != Contact::Connected;
+            if contains_node(change.loses, node) {
+                unseat(honest);
             }
-            if has(change.gains, node) {
-                seat(place);
+            if contains_node(change.gains, node) {
+                seat(honest);
             }
         }
-        if chain.is_appointed && by == Signer::Registry {
-            prove_successor(&mut after);
+        if chain.is_successor_appointed && by == Signer::Registry {
+            apply_successor_record(&mut after);
         }
-        let freed = usize::from(change.frees);
-        let from_thief = freed.min(chain.stolen);
-        after.stolen = chain.stolen - from_thief + usize::from(change.stolen);
-        after.dead = chain.dead - (freed - from_thief) + usize::from(change.dead);
-        after.is_exhausted = change.is_last;
+
+        let freed = usize::from(change.freed_seats);
+        let from_thief = freed.min(chain.stolen_seats);
+        after.stolen_seats = chain.stolen_seats - from_thief + usize::from(change.stolen_seats);
+        after.dead_seats = chain.dead_seats - (freed - from_thief) + usize::from(change.dead_seats);
+        after.are_numbers_exhausted = change.has_highest_number;
         after
     }
 
-    /// Returns what a change that the thief signed violates.
-    fn judge(&self, chain: &TheftState, change: PlannedChange) -> Option<Ending> {
-        let mut places = (0..).zip(&chain.places);
-        let takes_seat = places.any(|(node, place)| has(change.loses, node) && place.votes());
-        let violated = if takes_seat {
+    /// Returns the violation, if any, that a change signed by the thief causes.
+    fn violation_by(&self, chain: &TheftState, change: PlannedChange) -> Option<Ending> {
+        let takes_seat = (0..)
+            .zip(&chain.honest_nodes)
+            .any(|(node, honest)| contains_node(change.loses, node) && honest.votes());
+        let violation = if takes_seat {
             Ending::SeatTaken
-        } else if change.gained() != change.lost() {
+        } else if change.seats_gained() != change.seats_lost() {
             Ending::Resized
-        } else if change.dead > 0 {
+        } else if change.dead_seats > 0 {
             Ending::DeadSeat
-        } else if all_have_met(chain) {
+        } else if all_voters_obey_successor(chain) {
             Ending::ReplacedActed
         } else {
             return None;
         };
-        let liars = self.world.quorum.byzantine_faults(chain.size());
-        Some(match chain.stolen > liars {
-            true => Ending::Overrun,
-            false => violated,
-        })
+
+        let tolerated_faults = self.world.quorum.byzantine_faults(chain.seat_count());
+        if chain.stolen_seats > tolerated_faults {
+            Some(Ending::Overrun)
+        } else {
+            Some(violation)
+        }
     }
 
-    /// Adds what may happen while the quorum is lost.
-    fn recoveries(&self, chain: &TheftState, moves: &mut Vec<(Move, TheftState)>) {
-        let (voting, quorum, size) = (chain.voting(), self.quorum(chain), chain.size());
-        if voting == 0 || voting >= quorum {
+    /// Adds the moves that are possible while the quorum is lost.
+    fn push_recovery_moves(&self, chain: &TheftState, moves: &mut Vec<(Move, TheftState)>) {
+        let voting_count = chain.voting_count();
+        let quorum = self.quorum(chain);
+        let seat_count = chain.seat_count();
+        if voting_count == 0 || voting_count >= quorum {
             return;
         }
-        if voting + quorum > size {
-            let mut survivors = chain.places.iter().filter(|place| place.votes());
-            if survivors.all(|place| rules::obeys(self.mutant, place.obeys_successor)) {
-                let mut after = continued(chain, 0);
-                after.stolen = size - voting;
-                after.end = all_have_met(chain).then_some(Ending::ReplacedActed);
+
+        // The thief signs a recovery, and gives every lost seat to a node of his own.
+        let has_enough_survivors = voting_count + quorum > seat_count;
+        if has_enough_survivors {
+            let survivors_obey_thief = chain
+                .honest_nodes
+                .iter()
+                .filter(|honest| honest.votes())
+                .all(|honest| rules::obeys(self.mutant, honest.obeys_successor));
+            if survivors_obey_thief {
+                let mut after = after_recovery(chain, 0);
+                after.stolen_seats = seat_count - voting_count;
+                after.end = all_voters_obey_successor(chain).then_some(Ending::ReplacedActed);
                 let by = Signer::Thief;
                 moves.push((Move::Recover { by }, after));
             }
         }
-        let spares = chain.places.iter().filter(|place| place.is_spare()).count();
-        let wanted = match chain.is_appointed {
-            true => self.world.members.saturating_sub(voting),
-            false => size - voting,
+
+        // The true registry fills the lost seats with spares.
+        let spares = chain
+            .honest_nodes
+            .iter()
+            .filter(|honest| honest.is_spare())
+            .count();
+        let spares_needed = if chain.is_successor_appointed {
+            self.world.members.saturating_sub(voting_count)
+        } else {
+            seat_count - voting_count
         };
-        if spares < wanted {
+        if spares < spares_needed {
             return;
         }
-        if chain.is_appointed {
-            let mut after = continued(chain, wanted);
-            prove_successor(&mut after);
+
+        if chain.is_successor_appointed {
+            let mut after = after_recovery(chain, spares_needed);
+            apply_successor_record(&mut after);
             // A quorum that is away may have decided blocks that no survivor knows of.
             let is_away =
-                |place: &HonestNode| place.is_member && place.contact != Contact::Connected;
-            if chain.places.iter().filter(|place| is_away(place)).count() >= quorum {
-                for (was, is) in chain.places.iter().zip(&mut after.places) {
-                    if is_away(was) {
-                        is.conflict = Conflict::Unseen;
+                |honest: &HonestNode| honest.is_member && honest.contact != Contact::Connected;
+            let away_count = chain
+                .honest_nodes
+                .iter()
+                .filter(|honest| is_away(honest))
+                .count();
+            if away_count >= quorum {
+                for (old_node, new_node) in chain.honest_nodes.iter().zip(&mut after.honest_nodes) {
+                    if is_away(old_node) {
+                        new_node.conflict = Conflict::Unseen;
                     }
                 }
             }
             moves.push((Move::AcceptLoss, after));
-        } else if voting + quorum > size {
+        } else if has_enough_survivors {
             let by = Signer::Registry;
-            moves.push((Move::Recover { by }, continued(chain, wanted)));
+            moves.push((Move::Recover { by }, after_recovery(chain, spares_needed)));
         }
     }
 }
 
 /// Gives a node a seat.
-fn seat(place: &mut HonestNode) {
-    place.is_member = true;
-    place.is_dismissed = false;
+fn seat(honest: &mut HonestNode) {
+    honest.is_member = true;
+    honest.has_lost_seat = false;
+}
+
+/// Takes a node's seat away.
+fn unseat(honest: &mut HonestNode) {
+    honest.is_member = false;
+    honest.has_lost_seat = true;
 }
 
 /// Puts a record of the successor into force: all nodes that have it obey the successor only.
-fn prove_successor(chain: &mut TheftState) {
-    chain.is_proven = true;
-    for place in &mut chain.places {
-        place.obeys_successor |= !place.is_behind;
+fn apply_successor_record(chain: &mut TheftState) {
+    chain.is_successor_record_in_force = true;
+    for honest in &mut chain.honest_nodes {
+        honest.obeys_successor |= !honest.is_behind;
     }
 }
 
 /// Returns whether every validator that votes obeys the successor of the stolen key only.
-fn all_have_met(chain: &TheftState) -> bool {
-    let mut voting = chain.places.iter().filter(|place| place.votes());
-    chain.voting() > 0 && voting.all(|place| place.obeys_successor)
+fn all_voters_obey_successor(chain: &TheftState) -> bool {
+    chain.voting_count() > 0
+        && chain
+            .honest_nodes
+            .iter()
+            .filter(|honest| honest.votes())
+            .all(|honest| honest.obeys_successor)
 }
 
-/// Returns the chain after a record that stands alone: the survivors keep their seats, and the first spares get others.
-fn continued(chain: &TheftState, spares: usize) -> TheftState {
+/// Returns the state after a recovery or forced record. The survivors keep their seats, and the
+/// first `spares` spares each get a seat.
+fn after_recovery(chain: &TheftState, spares: usize) -> TheftState {
     let mut after = chain.clone();
-    let mut left = spares;
-    for place in &mut after.places {
-        if place.is_spare() && left > 0 {
-            left -= 1;
-            seat(place);
-        } else if place.is_member && !place.votes() {
-            (place.is_member, place.is_dismissed) = (false, true);
+    let mut remaining_spares = spares;
+    for honest in &mut after.honest_nodes {
+        if honest.is_spare() && remaining_spares > 0 {
+            remaining_spares -= 1;
+            seat(honest);
+        } else if honest.is_member && !honest.votes() {
+            unseat(honest);
         }
-        place.is_behind |= place.contact != Contact::Connected;
+        honest.is_behind |= honest.contact != Contact::Connected;
     }
-    (after.stolen, after.dead) = (0, 0);
+
+    after.stolen_seats = 0;
+    after.dead_seats = 0;
     after
 }
