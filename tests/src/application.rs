@@ -1,4 +1,5 @@
-//! An application's account. It is funded after the genesis, so a node knows it only once it has caught up.
+//! An application's account. It is funded after the genesis, so a node knows it only once it has
+//! caught up.
 
 use alloy_consensus::TxEip1559;
 use alloy_primitives::{Address, B256, TxKind, U256, hex, utils::Unit};
@@ -25,9 +26,9 @@ pub const SOLD_OUT: &[u8] = &hex!(
 /// An account with a client.
 #[derive(Debug)]
 pub struct Application {
-    /// Where it sends.
+    /// The client through which transactions are sent.
     pub rpc: JsonRpc,
-    /// Its key.
+    /// The account that signs the transactions.
     pub account: Account,
     chain_id: u64,
 }
@@ -38,8 +39,10 @@ impl Application {
     /// # Errors
     /// When the transfer does not become final.
     pub async fn funded(rpc: &JsonRpc) -> anyhow::Result<Self> {
-        let (funder, account, chain_id) =
-            (Account::dev(0), Account::random(), rpc.chain_id().await?);
+        let funder = Account::dev(0);
+        let account = Account::random();
+        let chain_id = rpc.chain_id().await?;
+
         let nonce = rpc.pending_nonce(funder.address()).await?;
         let amount = Unit::ETHER.wei() * U256::from(100);
         let funding = funder.transfer(chain_id, nonce, account.address(), amount, FEES);
@@ -115,6 +118,7 @@ impl Application {
     /// # Errors
     /// As [`Self::finalise`].
     pub async fn deploy(&self, code: &[u8]) -> anyhow::Result<Address> {
+        // The init code pushes the length, then copies and returns the code that follows it.
         let creation = [
             &[0x60, u8::try_from(code.len())?][..],
             &hex!("8060095f395ff3"),

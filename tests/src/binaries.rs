@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::{Context, ensure};
 
-/// The program.
+/// Returns the path of the `axolotl` binary under test.
 ///
 /// # Errors
 /// When it is not built.
@@ -24,12 +24,13 @@ pub fn axolotl() -> anyhow::Result<PathBuf> {
     Ok(path)
 }
 
-/// The program that `TESTED_PROGRAM` names, such as an earlier release.
+/// Returns the program that `TESTED_PROGRAM` names, such as an earlier release.
 pub fn other() -> Option<PathBuf> {
     std::env::var_os("TESTED_PROGRAM").map(PathBuf::from)
 }
 
-/// The link beside the program under which it is the registry alone; made when it is not there.
+/// Returns the `axolotl-registry` symlink, which runs the binary as a registry. Creates the link if
+/// it is missing.
 ///
 /// # Errors
 /// When the program is not built, or the link cannot be made.
@@ -39,31 +40,35 @@ pub fn registry() -> anyhow::Result<PathBuf> {
     if fs::read_link(&link).is_ok_and(|target| target == Path::new("axolotl")) {
         return Ok(link);
     }
-    // Another test may do the same: each replaces what is there as a whole.
+    // Another test may create the link at the same time, so replace it atomically.
     let staging = tempfile::tempdir_in(directory()?)?;
-    let new = staging.path().join("link");
-    symlink("axolotl", &new).with_context(|| new.display().to_string())?;
-    fs::rename(&new, &link).with_context(|| link.display().to_string())?;
+    let staged_link = staging.path().join("link");
+    symlink("axolotl", &staged_link).with_context(|| staged_link.display().to_string())?;
+    fs::rename(&staged_link, &link).with_context(|| link.display().to_string())?;
     Ok(link)
 }
 
-/// Where programs lie: the test's own executable is in `<target>/<triple>/release/deps`.
+/// Returns the directory of the built binaries. The test's own executable is in
+/// `<target>/<triple>/release/deps`.
 ///
 /// # Errors
 /// When the test runs from elsewhere.
 pub fn directory() -> anyhow::Result<PathBuf> {
-    let me = std::env::current_exe()?;
-    let deps = me.parent().context("an executable has a directory")?;
+    let test_executable = std::env::current_exe()?;
+    let deps = test_executable
+        .parent()
+        .context("an executable has a directory")?;
     let release = deps.parent().context("no directory above deps/")?;
     ensure!(
         deps.ends_with("deps"),
         "{} is not in a cargo target directory",
-        me.display()
+        test_executable.display()
     );
     Ok(release.to_owned())
 }
 
-/// The root of the repository. It is found at run time, because another checkout may have built the test.
+/// Returns the root of the repository. It is found at run time, because another checkout may have
+/// built the test.
 ///
 /// # Panics
 /// When neither Cargo nor nextest started the test.

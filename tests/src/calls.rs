@@ -3,7 +3,7 @@
 use anyhow::{Context, ensure};
 use reqwest::{Client, StatusCode};
 
-/// `GET`, as JSON.
+/// Sends a `GET` request and parses the response as JSON.
 ///
 /// # Errors
 /// When nobody answers, or not with 2xx.
@@ -18,7 +18,7 @@ pub(crate) async fn get<T: serde::de::DeserializeOwned>(
     serde_json::from_str(&body).with_context(|| format!("{url} answered {body}"))
 }
 
-/// `POST` of JSON with a token or none; gives status and body.
+/// Posts JSON with an optional bearer token, and returns the status and the body.
 ///
 /// # Errors
 /// When nobody answers.

@@ -1,4 +1,4 @@
-//! What must hold whatever happened before.
+//! Invariants that must hold after any scenario.
 
 use std::{
     collections::BTreeMap,
@@ -16,19 +16,19 @@ use axolotl_storage::ConsensusLog;
 use crate::{Acknowledged, soak, wait};
 
 /// Timeout for a node to catch up with the others.
-const LEVEL: Duration = Duration::from_secs(60);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
 /// Receipts per request.
 const RECEIPTS_PER_CALL: usize = 100;
 /// Blocks compared one by one before the head; older ones are bound by parent hashes.
 const COMPARED_BLOCKS: u64 = 20;
 
-/// Every acknowledged transfer is in the same block on every node. A node that has just joined may still fetch the older
-/// blocks, and is waited for.
+/// Checks that every acknowledged transfer is in the same block on every node. Waits for a node
+/// that has just joined and is still fetching older blocks.
 ///
 /// # Errors
 /// With the first that is missing or elsewhere.
 pub async fn all_present(nodes: &[JsonRpc], acknowledged: &[Acknowledged]) -> anyhow::Result<()> {
-    let heights = acknowledged.iter().map(|one| one.block_number);
+    let heights = acknowledged.iter().map(|transfer| transfer.block_number);
     let (Some(lowest), Some(highest)) = (heights.clone().min(), heights.max()) else {
         return Ok(());
     };
@@ -36,15 +36,16 @@ pub async fn all_present(nodes: &[JsonRpc], acknowledged: &[Acknowledged]) -> an
         reach(node, highest).await?;
         reach_back(node, lowest).await?;
         for chunk in acknowledged.chunks(RECEIPTS_PER_CALL) {
-            let hashes: Vec<_> = chunk.iter().map(|one| one.hash).collect();
-            for (one, receipt) in chunk.iter().zip(node.receipts(&hashes).await?) {
+            let hashes: Vec<_> = chunk.iter().map(|transfer| transfer.hash).collect();
+            for (transfer, receipt) in chunk.iter().zip(node.receipts(&hashes).await?) {
                 let url = node.url();
-                let receipt = receipt
-                    .with_context(|| format!("LOST: acknowledged {} is not at {url}", one.hash))?;
+                let receipt = receipt.with_context(|| {
+                    format!("LOST: acknowledged {} is not at {url}", transfer.hash)
+                })?;
                 ensure!(
                     (receipt.block_number, receipt.block_hash)
-                        == (one.block_number, one.block_hash),
-                    "FORK: {one:?} is at {url} in block {} {}",
+                        == (transfer.block_number, transfer.block_hash),
+                    "FORK: {transfer:?} is at {url} in block {} {}",
                     receipt.block_number,
                     receipt.block_hash
                 );
@@ -63,7 +64,8 @@ pub async fn origin(node: &JsonRpc) -> anyhow::Result<u64> {
     Ok(status["origin"].as_u64().unwrap_or(0))
 }
 
-/// All nodes hold the same chain up to the lowest of their heads.
+/// Checks that all nodes hold the same chain up to the lowest of their heads, and returns that
+/// height.
 ///
 /// # Errors
 /// With the first block that differs.
@@ -94,10 +96,10 @@ pub async fn same_chain(nodes: &[JsonRpc]) -> anyhow::Result<u64> {
 /// Waits until a node's head is at `height` or above.
 ///
 /// # Errors
-/// After the deadline.
+/// When the deadline passes.
 pub async fn reach(node: &JsonRpc, height: u64) -> anyhow::Result<()> {
     let what = format!("height {height} at {}", node.url());
-    wait::until(&what, LEVEL, async || {
+    wait::until(&what, CATCH_UP_TIMEOUT, async || {
         let at = node.block_number().await?;
         ensure!(at >= height, "height {at}");
         Ok(())
@@ -105,14 +107,19 @@ pub async fn reach(node: &JsonRpc, height: u64) -> anyhow::Result<()> {
     .await
 }
 
-/// Waits until a node has all blocks from `height` on: one that copied a state fetches the older ones afterwards.
+/// Waits until a node has all blocks from `height` on: one that copied a state fetches the older
+/// ones afterwards.
 ///
 /// # Errors
-/// After the deadline.
+/// When the deadline passes.
 pub async fn reach_back(node: &JsonRpc, height: u64) -> anyhow::Result<()> {
     let what = format!("the blocks from {height} on at {}", node.url());
     // Long runs make so many blocks.
-    let deadline = if soak() { 15 * LEVEL } else { LEVEL };
+    let deadline = if soak() {
+        15 * CATCH_UP_TIMEOUT
+    } else {
+        CATCH_UP_TIMEOUT
+    };
     wait::until(&what, deadline, async || {
         let oldest = node.oldest_block().await?;
         ensure!(oldest <= height, "it has those from {oldest} on");
@@ -121,22 +128,23 @@ pub async fn reach_back(node: &JsonRpc, height: u64) -> anyhow::Result<()> {
     .await
 }
 
-/// Waits until a node has a block more than now.
+/// Waits until a node's chain has grown by `blocks` blocks.
 ///
 /// # Errors
-/// After the deadline.
+/// When the deadline passes.
 pub async fn goes_on(node: &JsonRpc, blocks: u64) -> anyhow::Result<()> {
     let height = node.block_number().await?;
     reach(node, height + blocks).await
 }
 
 /// What a validator may sign once: a vote of a kind, or (`None`) a proposal.
-type Slot = (PublicKey, Epoch, Height, Round, Option<VoteKind>);
-/// What it signed there: a block or nil, and for a proposal the round of its proof.
-type Choice = (Option<Hash>, Option<Round>);
+type SigningSlot = (PublicKey, Epoch, Height, Round, Option<VoteKind>);
+/// What a validator signed in a slot: a block or nil, and for a proposal the round of its proof.
+type SignedValue = (Option<Hash>, Option<Round>);
 
-/// No validator signed two different votes or proposals of one height, epoch and round, by all that
-/// the consensus logs of all nodes hold. The nodes must not run: opening a log may cut it.
+/// Checks the consensus logs of all nodes for a validator that signed two different votes or
+/// proposals in one height, epoch and round. The nodes must be stopped, because opening a log may
+/// truncate it.
 ///
 /// # Errors
 /// With the two signatures, or when a log cannot be read.
@@ -144,7 +152,7 @@ pub fn never_signed_twice(home: &Path) -> anyhow::Result<()> {
     signed_once(home, false)
 }
 
-/// As [`never_signed_twice`], for logs that a test has damaged.
+/// Works like [`never_signed_twice`], for logs that a test has damaged.
 ///
 /// # Errors
 /// With the two signatures.
@@ -153,42 +161,43 @@ pub fn never_signed_twice_despite_damage(home: &Path) -> anyhow::Result<()> {
 }
 
 fn signed_once(home: &Path, skips_damage: bool) -> anyhow::Result<()> {
-    let mut chosen: BTreeMap<Slot, (Choice, PathBuf)> = BTreeMap::new();
+    let mut first_signed: BTreeMap<SigningSlot, (SignedValue, PathBuf)> = BTreeMap::new();
     let logs = each_signed(home, skips_damage, |directory, slot, choice| {
-        let (first, place) = chosen
+        let (first, first_directory) = first_signed
             .entry(slot)
             .or_insert_with(|| (choice, directory.to_owned()));
         ensure!(
             *first == choice,
             "SIGNED TWICE: {slot:?}: {first:?} in {}, {choice:?} in {}",
-            place.display(),
+            first_directory.display(),
             directory.display()
         );
         Ok(())
     })?;
     println!(
         "{} votes and proposals of {logs} logs: none contradicts another",
-        chosen.len()
+        first_signed.len()
     );
     Ok(())
 }
 
-/// The highest height in which each validator signed something in each epoch, by all that the consensus
-/// logs of all nodes hold. The nodes must not run.
+/// Returns the highest height in which each validator signed something in each epoch, by all that
+/// the consensus logs of all nodes hold. The nodes must not run.
 ///
 /// # Errors
 /// When a log cannot be read.
 pub fn highest_signed(home: &Path) -> anyhow::Result<BTreeMap<(PublicKey, Epoch), Height>> {
     let mut highest = BTreeMap::new();
     each_signed(home, false, |_, (key, epoch, height, ..), _| {
-        let known = highest.entry((key, epoch)).or_insert(height);
-        *known = height.max(*known);
+        let highest_height = highest.entry((key, epoch)).or_insert(height);
+        *highest_height = height.max(*highest_height);
         Ok(())
     })?;
     Ok(highest)
 }
 
-/// What a validator voted for in an epoch, by all that the consensus logs under `home` hold.
+/// Returns what a validator voted for in an epoch, by all that the consensus logs under `home`
+/// hold.
 ///
 /// # Errors
 /// As [`never_signed_twice`].
@@ -205,25 +214,25 @@ pub fn votes_of(home: &Path, validator: PublicKey, epoch: Epoch) -> anyhow::Resu
     Ok(votes)
 }
 
-/// Goes through the votes and proposals of all consensus logs; returns how many logs there are.
+/// Visits the votes and proposals of all consensus logs, and returns the number of logs.
 fn each_signed(
     home: &Path,
     skips_damage: bool,
-    mut look: impl FnMut(&Path, Slot, Choice) -> anyhow::Result<()>,
+    mut visit: impl FnMut(&Path, SigningSlot, SignedValue) -> anyhow::Result<()>,
 ) -> anyhow::Result<usize> {
     each_entry(home, skips_damage, |directory, entry| {
         match signed(&entry) {
-            Some((slot, choice)) => look(directory, slot, choice),
+            Some((slot, choice)) => visit(directory, slot, choice),
             None => Ok(()),
         }
     })
 }
 
-/// Looks at everything in the consensus logs under `home`; gives how many logs there are.
+/// Visits every entry of the consensus logs under `home`, and returns the number of logs.
 fn each_entry(
     home: &Path,
     skips_damage: bool,
-    mut look: impl FnMut(&Path, LogEntry) -> anyhow::Result<()>,
+    mut visit: impl FnMut(&Path, LogEntry) -> anyhow::Result<()>,
 ) -> anyhow::Result<usize> {
     let logs = consensus_logs(home)?;
     ensure!(
@@ -234,13 +243,13 @@ fn each_entry(
     for directory in &logs {
         let (log, _) = ConsensusLog::open(directory)?;
         for record in log.all().filter(|record| record.is_ok() || !skips_damage) {
-            look(directory, LogRecord::decode(&record?.bytes)?.entry)?;
+            visit(directory, LogRecord::decode(&record?.bytes)?.entry)?;
         }
     }
     Ok(logs.len())
 }
 
-fn signed(entry: &LogEntry) -> Option<(Slot, Choice)> {
+fn signed(entry: &LogEntry) -> Option<(SigningSlot, SignedValue)> {
     match entry {
         LogEntry::Vote(signed) => {
             let vote = &signed.vote;
@@ -249,9 +258,15 @@ fn signed(entry: &LogEntry) -> Option<(Slot, Choice)> {
             Some((slot, (vote.block_hash, None)))
         }
         LogEntry::Proposal(signed) => {
-            let made = &signed.proposal;
-            let slot = (made.proposer, made.epoch, made.height, made.round, None);
-            Some((slot, (Some(made.block_hash), made.valid_round)))
+            let proposal = &signed.proposal;
+            let slot = (
+                proposal.proposer,
+                proposal.epoch,
+                proposal.height,
+                proposal.round,
+                None,
+            );
+            Some((slot, (Some(proposal.block_hash), proposal.valid_round)))
         }
         _ => None,
     }
@@ -317,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn two_votes_of_one_place_are_found() -> anyhow::Result<()> {
+    fn conflicting_votes_in_one_round_are_detected() -> anyhow::Result<()> {
         let agreeing = home_with_votes([1, 1])?;
         never_signed_twice(agreeing.path())?;
         let key = KeyPair::from_seed(&[1; 32]).public();

@@ -41,10 +41,10 @@ pub struct Cluster {
     ports: Ports,
     http: reqwest::Client,
     registry: Option<Child>,
-    hands: Vec<Child>,
-    /// The last status that the registry gave: where nodes are does not change while it is away.
-    known: Option<StatusResponse>,
-    finished: bool,
+    own_children: Vec<Child>,
+    /// The registry's last status. Node addresses stay valid while the registry is down.
+    last_status: Option<StatusResponse>,
+    is_finished: bool,
 }
 
 impl Cluster {
@@ -56,7 +56,7 @@ impl Cluster {
         Self::start_with(nodes, Timers::Production).await
     }
 
-    /// As [`Self::start`], with these timers.
+    /// Works like [`Self::start`], with these timers.
     ///
     /// # Errors
     /// When it does not come up.
@@ -72,7 +72,8 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// As [`Self::start_with`], on a development chain with these fields in the `timing` of its genesis.
+    /// Works like [`Self::start_with`], on a development chain with these fields in the `timing` of
+    /// its genesis.
     ///
     /// # Errors
     /// When it does not come up.
@@ -87,7 +88,8 @@ impl Cluster {
         .await
     }
 
-    /// As [`Self::start_with`], on a development chain whose genesis template is edited first.
+    /// Works like [`Self::start_with`], on a development chain whose genesis template is edited
+    /// first.
     ///
     /// # Errors
     /// When it does not come up.
@@ -115,7 +117,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// A cluster of which nothing runs yet.
+    /// Prepares a cluster's directory and ports, without starting any process.
     ///
     /// # Errors
     /// When there is no room on disk or no free port.
@@ -131,18 +133,19 @@ impl Cluster {
             ports: Ports::reserve()?,
             http,
             registry: None,
-            hands: Vec::new(),
-            known: None,
-            finished: false,
+            own_children: Vec::new(),
+            last_status: None,
+            is_finished: false,
         })
     }
 
-    /// Directory of everything that belongs to the cluster.
+    /// Returns the directory of everything that belongs to the cluster.
     pub fn home(&self) -> &Path {
         self.home.path()
     }
 
-    /// Returns the log of a process that the test started, over all of its starts: `registry`, `gateway`, or a node's label.
+    /// Returns the log of a process that the test started, over all of its starts: `registry`,
+    /// `gateway`, or a node's label.
     ///
     /// # Errors
     /// When no such process was started.
@@ -151,17 +154,17 @@ impl Cluster {
         fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))
     }
 
-    /// Its ports.
+    /// Returns the cluster's ports.
     pub fn ports(&self) -> Ports {
         self.ports
     }
 
-    /// The registry's data directory.
+    /// Returns the registry's data directory.
     pub fn registry_data(&self) -> PathBuf {
         self.home().join("registry")
     }
 
-    /// The variables that the registry is started with.
+    /// Returns the variables that the registry is started with.
     pub fn registry_env(&self) -> Vec<(String, String)> {
         let home = self.home();
         let Ports {
@@ -191,7 +194,7 @@ impl Cluster {
     /// Starts the registry, which starts the nodes.
     ///
     /// # Errors
-    /// When its program is missing.
+    /// When the binary is missing.
     pub fn start_registry(&mut self) -> anyhow::Result<()> {
         self.start_registry_with(&[])
     }
@@ -199,7 +202,7 @@ impl Cluster {
     /// Starts the registry again, and waits until it answers.
     ///
     /// # Errors
-    /// When its program is missing, or it does not answer.
+    /// When the binary is missing, or it does not answer.
     pub async fn restart_registry(&mut self) -> anyhow::Result<()> {
         self.start_registry()?;
         let this = &*self;
@@ -209,10 +212,10 @@ impl Cluster {
         .await
     }
 
-    /// Starts the registry with further variables, which win over the usual ones.
+    /// Starts the registry with extra environment variables, which override the defaults.
     ///
     /// # Errors
-    /// When its program is missing.
+    /// When the binary is missing.
     pub fn start_registry_with(&mut self, more: &[(String, String)]) -> anyhow::Result<()> {
         let mut env = self.registry_env();
         env.extend(more.iter().cloned());
@@ -221,35 +224,37 @@ impl Cluster {
         Ok(())
     }
 
-    /// Starts a gateway for clients; returns one of them once a node answers behind it.
+    /// Starts a gateway, and returns a client of it once a node answers behind it.
     ///
     /// # Errors
-    /// When its program is missing, or no node answers.
+    /// When the binary is missing, or no node answers.
     pub async fn start_gateway(&mut self) -> anyhow::Result<JsonRpc> {
         self.start_gateway_at(free_port()?).await
     }
 
-    /// As [`Self::start_gateway`], at a port that others know already.
+    /// Works like [`Self::start_gateway`], at a port that others know already.
     ///
     /// # Errors
-    /// When its program is missing, or no node answers.
+    /// When the binary is missing, or no node answers.
     pub async fn start_gateway_at(&mut self, port: u16) -> anyhow::Result<JsonRpc> {
         self.start_gateway_with(port, &[]).await
     }
 
-    /// As [`Self::start_gateway`], without the development signer: it serves the methods of a node, and no others.
+    /// Works like [`Self::start_gateway`], without the development signer: it serves the methods of
+    /// a node, and no others.
     ///
     /// # Errors
-    /// When its program is missing, or no node answers.
+    /// When the binary is missing, or no node answers.
     pub async fn start_gateway_without_signer(&mut self) -> anyhow::Result<JsonRpc> {
         self.start_gateway_with(free_port()?, &[("DEV_ACCOUNTS", "never")])
             .await
     }
 
-    /// As [`Self::start_gateway_at`], with further variables, which win over the usual ones.
+    /// Works like [`Self::start_gateway_at`], with extra environment variables, which override the
+    /// defaults.
     ///
     /// # Errors
-    /// When its program is missing, or no node answers.
+    /// When the binary is missing, or no node answers.
     pub async fn start_gateway_with(
         &mut self,
         port: u16,
@@ -264,10 +269,11 @@ impl Cluster {
         Ok(client)
     }
 
-    /// As [`Self::start_gateway_with`], without waiting: for a gateway that refuses plain clients.
+    /// Works like [`Self::start_gateway_with`], without waiting: for a gateway that refuses plain
+    /// clients.
     ///
     /// # Errors
-    /// When its program is missing.
+    /// When the binary is missing.
     pub fn spawn_gateway(&mut self, port: u16, more: &[(&str, &str)]) -> anyhow::Result<()> {
         let mut env = vec![
             ("GATEWAY_PORT".to_owned(), port.to_string()),
@@ -279,7 +285,7 @@ impl Cluster {
                 .map(|&(name, value)| (name.into(), value.into())),
         );
         let child = self.spawn(&binaries::axolotl()?, &["gateway"], &env, "gateway.log")?;
-        self.hands.push(child);
+        self.own_children.push(child);
         Ok(())
     }
 
@@ -292,7 +298,7 @@ impl Cluster {
         child.kill().await.context("killing the registry")
     }
 
-    /// Starts a node by hand.
+    /// Starts a node directly, and not through the registry. Returns its process id.
     ///
     /// # Errors
     /// When the node's program is missing.
@@ -301,30 +307,32 @@ impl Cluster {
         self.spawn_node(&env, &label)
     }
 
-    /// As [`Self::start_hand`], by a wall clock that the test sets.
+    /// Works like [`Self::start_hand`], under a wall clock that the test sets.
     ///
     /// # Errors
     /// When a program is missing.
     pub fn start_hand_by(&mut self, node: &HandNode, clock: &Clock) -> anyhow::Result<()> {
         let (env, label) = hand_env(node);
-        let (program, log) = (binaries::axolotl()?, format!("{label}.log"));
-        let child = self.spawn_by(clock, &program, "node", env, &log)?;
-        self.hands.push(child);
+        let program = binaries::axolotl()?;
+        let log = format!("{label}.log");
+        let child = self.spawn_with_clock(clock, &program, "node", env, &log)?;
+        self.own_children.push(child);
         Ok(())
     }
 
-    /// As [`Self::start_registry`], by a wall clock that the test sets.
+    /// Works like [`Self::start_registry`], under a wall clock that the test sets.
     ///
     /// # Errors
     /// When a program is missing.
     pub fn start_registry_by(&mut self, clock: &Clock) -> anyhow::Result<()> {
-        let (program, env) = (binaries::registry()?, self.registry_env());
-        let child = self.spawn_by(clock, &program, "serve", env, "registry.log")?;
+        let program = binaries::registry()?;
+        let env = self.registry_env();
+        let child = self.spawn_with_clock(clock, &program, "serve", env, "registry.log")?;
         self.registry = Some(child);
         Ok(())
     }
 
-    fn spawn_by(
+    fn spawn_with_clock(
         &self,
         clock: &Clock,
         program: &Path,
@@ -336,12 +344,14 @@ impl Cluster {
             let value = std::env::var(name).unwrap_or_default();
             env.push((name.to_owned(), value));
         }
-        let (setting, program) = (clock.file(), program.display().to_string());
-        let arguments = ["-c", TRACER, &setting, &program, command];
+
+        let clock_file = clock.file();
+        let program = program.display().to_string();
+        let arguments = ["-c", TRACER, &clock_file, &program, command];
         self.spawn(Path::new("python3"), &arguments, &env, log)
     }
 
-    /// Starts a node that ran before again, as it was, while no registry does it.
+    /// Restarts a node with its previous environment, when no registry is there to do so.
     ///
     /// # Errors
     /// When the node's program is missing.
@@ -354,12 +364,12 @@ impl Cluster {
         let log = format!("{label}.log");
         let child = self.spawn(&binaries::axolotl()?, &["node"], env, &log)?;
         let pid = child.id().context("the node ended at once")?;
-        self.hands.push(child);
+        self.own_children.push(child);
         Ok(pid)
     }
 
-    /// A node that is not one of the registry's, with a directory and ports of its own; it joins
-    /// through the registry.
+    /// Returns the settings of a node that the test starts itself. The node has its own directory
+    /// and ports, and joins through the registry.
     ///
     /// # Errors
     /// When no port is free.
@@ -402,12 +412,12 @@ impl Cluster {
             .with_context(|| format!("starting {}", program.display()))
     }
 
-    /// Address of the registry.
+    /// Returns the address of the registry.
     pub fn registry_url(&self) -> String {
         format!("http://127.0.0.1:{}", self.ports.registry)
     }
 
-    /// `GET` of the registry, as JSON.
+    /// Sends a `GET` request to the registry, and parses the response as JSON.
     ///
     /// # Errors
     /// When it does not answer, or not with 200.
@@ -415,7 +425,7 @@ impl Cluster {
         calls::get(&self.http, &format!("{}{path}", self.registry_url())).await
     }
 
-    /// `POST` to the registry with the admin token.
+    /// Posts to the registry with the admin token.
     ///
     /// # Errors
     /// When it does not answer, or not with 2xx: then with status and body.
@@ -429,7 +439,7 @@ impl Cluster {
         serde_json::from_str(&text).with_context(|| format!("{path} answered {text}"))
     }
 
-    /// `POST` to the registry that it must refuse, with this token or none; gives status and code.
+    /// Posts a request that the registry must refuse, and returns the status and the problem code.
     ///
     /// # Errors
     /// When it does not answer, takes the request, or gives no reason.
@@ -446,14 +456,14 @@ impl Cluster {
         Ok((status.as_u16(), problem.code))
     }
 
-    /// The token of operators.
+    /// Returns the registry's admin token.
     ///
     /// # Errors
     /// When the registry has not written it yet.
     pub fn admin_token(&self) -> anyhow::Result<String> {
         let path = self.registry_data().join("admin_token");
-        let token = fs::read_to_string(&path);
-        let token = token.with_context(|| format!("reading {}", path.display()))?;
+        let token =
+            fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))?;
         Ok(token.trim().to_owned())
     }
 
@@ -467,7 +477,7 @@ impl Cluster {
         calls::post(&self.http, &url, body, token).await
     }
 
-    /// Every event that the registry keeps, oldest first.
+    /// Returns every event that the registry keeps, oldest first.
     ///
     /// # Errors
     /// When it does not answer.
@@ -475,19 +485,19 @@ impl Cluster {
         events::read(&self.http, &self.registry_url()).await
     }
 
-    /// The registry's status.
+    /// Returns the registry's status.
     ///
     /// # Errors
     /// When it does not answer.
     pub async fn status(&mut self) -> anyhow::Result<StatusResponse> {
         let status: StatusResponse = self.get("/status").await?;
         if !status.nodes.is_empty() {
-            self.known = Some(status.clone());
+            self.last_status = Some(status.clone());
         }
         Ok(status)
     }
 
-    /// The registry's list of healthy nodes.
+    /// Returns the registry's list of healthy nodes.
     ///
     /// # Errors
     /// When it does not answer.
@@ -498,7 +508,7 @@ impl Cluster {
     /// Waits until `nodes` nodes are healthy.
     ///
     /// # Errors
-    /// After the deadline.
+    /// When the deadline passes.
     pub async fn wait_healthy(
         &mut self,
         nodes: usize,
@@ -516,14 +526,14 @@ impl Cluster {
             Ok(status)
         })
         .await?;
-        self.known = Some(status.clone());
+        self.last_status = Some(status.clone());
         Ok(status)
     }
 
     /// Waits until the JSON-RPC of `nodes` nodes answers with at least one block made.
     ///
     /// # Errors
-    /// After the deadline.
+    /// When the deadline passes.
     pub async fn wait_rpc(&mut self, nodes: usize, deadline: Duration) -> anyhow::Result<()> {
         let clients = self.rpcs()?;
         ensure!(clients.len() >= nodes, "{} RPC addresses", clients.len());
@@ -555,11 +565,12 @@ impl Cluster {
         self.post::<serde_json::Value>("/shutdown", &serde_json::json!({}))
             .await?;
         // Nodes that the test started itself are not the registry's to stop.
-        for pid in self.hands.iter().filter_map(Child::id) {
+        for pid in self.own_children.iter().filter_map(Child::id) {
             let _ = processes::signal(pid, Signal::TERM);
         }
+
         let this = &*self;
-        // Where the test sets its clock, this is the process that does so.
+        // If the test sets the registry's clock, this child is the tracer that fakes the clock.
         let registry = self.registry.as_ref().and_then(Child::id);
         wait::until("the nodes to stop", STOP, async || {
             let mut left = this.processes();
@@ -570,6 +581,7 @@ impl Cluster {
             Ok(())
         })
         .await?;
+
         if let Some(mut registry) = self.registry.take() {
             let pid = registry.id().context("the registry ended by itself")?;
             processes::signal(pid, Signal::TERM)?;
@@ -582,7 +594,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// As [`Self::finish`] where two registries have started nodes: those of the first are not the second one's to stop.
+    /// Finishes a test in which two registries have started nodes. Stops the nodes first, because
+    /// the second registry does not stop those of the first.
     ///
     /// # Errors
     /// As [`Self::stop`].
@@ -593,7 +606,7 @@ impl Cluster {
         self.finish().await
     }
 
-    /// Ends a test that went well: stops everything in order.
+    /// Ends a successful test: stops everything in order.
     ///
     /// # Errors
     /// As [`Self::stop`].
@@ -601,12 +614,12 @@ impl Cluster {
         if self.registry.is_some() {
             self.stop().await?;
         }
-        self.finished = true;
+        self.is_finished = true;
         Ok(())
     }
 }
 
-/// The variables with which a node is started by hand, and its label.
+/// Returns the variables with which a node is started by hand, and its label.
 fn hand_env(node: &HandNode) -> (Vec<(String, String)>, String) {
     let mut env: Vec<(String, String)> = [
         ("DATA_DIR", node.data.display().to_string()),
@@ -625,7 +638,7 @@ fn hand_env(node: &HandNode) -> (Vec<(String, String)>, String) {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        if !self.finished {
+        if !self.is_finished {
             eprintln!(
                 "the test did not end well; the ends of its logs:\n{}",
                 processes::log_tails(self.home.path())

@@ -1,4 +1,4 @@
-//! What a bad disk does to the files of a stopped node.
+//! Simulates disk corruption in the files of a stopped node.
 
 use std::{
     fs::{self, OpenOptions},
@@ -11,10 +11,10 @@ use anyhow::Context;
 
 use crate::Dice;
 
-/// Bytes that a fault of the disk takes from a file at each place.
+/// The zeros that a simulated disk fault writes over a part of a file.
 pub const HOLE: [u8; 256] = [0; 256];
 
-/// Files below a directory that hold something.
+/// Returns the non-empty files below a directory, sorted.
 ///
 /// # Errors
 /// When a file operation fails.
@@ -22,10 +22,11 @@ pub fn files(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
-        let (path, about) = (entry.path(), entry.metadata()?);
-        if about.is_dir() {
+        let path = entry.path();
+        let metadata = entry.metadata()?;
+        if metadata.is_dir() {
             found.extend(files(&path)?);
-        } else if about.is_file() && about.len() > 0 {
+        } else if metadata.is_file() && metadata.len() > 0 {
             found.push(path);
         }
     }
@@ -41,39 +42,43 @@ pub fn damage(dice: &mut Dice, path: &Path) -> anyhow::Result<String> {
     let file = OpenOptions::new().read(true).write(true).open(path)?;
     let before = file.metadata()?;
     let length = before.len();
-    let (mut place, mut byte) = (0, [0]);
-    // Most of a state store is room for more.
+
+    let mut offset = 0;
+    let mut byte = [0];
+    // Look for a non-zero byte, because most of a state store is unused space.
     for _ in 0..1_000 {
-        place = dice.below(length);
-        file.read_exact_at(&mut byte, place)?;
+        offset = dice.below(length);
+        file.read_exact_at(&mut byte, offset)?;
         if byte != [0] {
             break;
         }
     }
+
     let how = match dice.below(3) {
         0 => {
-            file.write_all_at(&[byte[0] ^ 1 << dice.below(8)], place)?;
+            file.write_all_at(&[byte[0] ^ 1 << dice.below(8)], offset)?;
             "a flipped bit"
         }
         1 => {
-            let hole = usize::try_from(length - place)?.min(HOLE.len());
-            file.write_all_at(&HOLE[..hole], place)?;
+            let hole = usize::try_from(length - offset)?.min(HOLE.len());
+            file.write_all_at(&HOLE[..hole], offset)?;
             "a hole"
         }
         _ => {
-            file.set_len(place)?;
+            file.set_len(offset)?;
             "cut"
         }
     };
     // A fault of the disk changes no time stamp.
     file.set_modified(before.modified()?)?;
     Ok(format!(
-        "{how} at {place} of {length} bytes of {}",
+        "{how} at {offset} of {length} bytes of {}",
         path.display()
     ))
 }
 
-/// Returns the newest segment of a node's log, `blocks` or `consensus`; an empty path if there is none.
+/// Returns the newest segment of a node's log, `blocks` or `consensus`; an empty path if there is
+/// none.
 pub fn segment(data: &Path, log: &str) -> PathBuf {
     let all = files(&data.join(log)).into_iter().flatten();
     all.filter(|path| path.extension().is_some_and(|end| end == "log"))
@@ -87,10 +92,11 @@ pub fn segment(data: &Path, log: &str) -> PathBuf {
 /// When it does not hold them.
 pub fn flip_within(path: &Path, pattern: &[u8]) -> anyhow::Result<()> {
     let mut bytes = fs::read(path)?;
-    let at = bytes
+    let offset = bytes
         .windows(pattern.len())
-        .position(|window| window == pattern);
-    bytes[at.with_context(|| format!("{} lacks the pattern", path.display()))?] ^= 4;
+        .position(|window| window == pattern)
+        .with_context(|| format!("{} lacks the pattern", path.display()))?;
+    bytes[offset] ^= 4;
     Ok(fs::write(path, bytes)?)
 }
 
@@ -131,19 +137,20 @@ pub fn flip_block(data: &Path, height: u64) -> anyhow::Result<()> {
     Ok(fs::write(path, bytes)?)
 }
 
-/// Returns where the first record of a wanted height lies in a segment. docs/protocol.md has the format.
+/// Returns where the first record of a wanted height lies in a segment. docs/protocol.md has the
+/// format.
 fn find_block(segment: &[u8], is_wanted: impl Fn(u64) -> bool) -> Option<Range<usize>> {
-    const SEGMENT_HEADER: usize = 32;
-    const FRAME: usize = 20;
+    const SEGMENT_HEADER_BYTES: usize = 32;
+    const FRAME_BYTES: usize = 20;
     const BLOCK_VERSIONS: [u8; 2] = [2, 3];
-    let mut at = SEGMENT_HEADER;
+    let mut offset = SEGMENT_HEADER_BYTES;
     loop {
-        let record = segment.get(at..at + FRAME + 9)?;
-        let end = at + FRAME + u32::from_le_bytes(*record[8..].first_chunk()?) as usize;
+        let record = segment.get(offset..offset + FRAME_BYTES + 9)?;
+        let end = offset + FRAME_BYTES + u32::from_le_bytes(*record[8..].first_chunk()?) as usize;
         let height = u64::from_le_bytes(*record.last_chunk()?);
-        if BLOCK_VERSIONS.contains(&record[FRAME]) && is_wanted(height) {
-            return Some(at..end);
+        if BLOCK_VERSIONS.contains(&record[FRAME_BYTES]) && is_wanted(height) {
+            return Some(offset..end);
         }
-        at = end;
+        offset = end;
     }
 }

@@ -13,12 +13,12 @@ pub struct Dice {
 }
 
 impl Dice {
-    /// A generator whose seed is printed: 1, or a random one in a long run.
+    /// Creates a generator and prints its seed. The default seed is 1, or random in a soak run.
     pub fn new(test: &str) -> Self {
         Self::with_default(test, 1)
     }
 
-    /// As [`Self::new`], with another fixed seed.
+    /// Works like [`Self::new`], with another fixed seed.
     pub fn with_default(test: &str, fixed: u64) -> Self {
         let given = std::env::var("AXOLOTL_SEED").ok();
         let seed = match given.and_then(|seed| seed.parse().ok()) {
@@ -59,40 +59,41 @@ impl Dice {
         z ^ (z >> 31)
     }
 
-    /// A number below `bound`, which is not 0.
+    /// Returns a number below `bound`, which is not 0.
     pub fn below(&mut self, bound: u64) -> u64 {
         self.next() % bound
     }
 
-    /// True once in so many times.
+    /// Returns true with a probability of one in `times`.
     pub fn one_in(&mut self, times: u64) -> bool {
         self.below(times) == 0
     }
 
-    /// One of several things.
-    pub fn pick<T: Clone>(&mut self, things: &[T]) -> T {
-        things[self.below(things.len() as u64) as usize].clone()
+    /// Picks one of the items at random.
+    pub fn pick<T: Clone>(&mut self, items: &[T]) -> T {
+        items[self.below(items.len() as u64) as usize].clone()
     }
 
-    /// One of several things, each as likely as its weight. Not all weights are 0.
-    pub fn weighted<T: Clone>(&mut self, things: &[(T, usize)]) -> T {
-        let tickets = things
+    /// Picks an item with a probability proportional to its weight. At least one weight must be
+    /// positive.
+    pub fn weighted<T: Clone>(&mut self, items: &[(T, usize)]) -> T {
+        let tickets = items
             .iter()
-            .flat_map(|(thing, weight)| std::iter::repeat_n(thing, *weight));
+            .flat_map(|(item, weight)| std::iter::repeat_n(item, *weight));
         self.pick(&Vec::from_iter(tickets)).clone()
     }
 
-    /// A time up to `longest`.
+    /// Returns a random duration up to `longest`.
     pub fn moment(&mut self, longest: Duration) -> Duration {
         let micros = u64::try_from(longest.as_micros()).unwrap_or(u64::MAX);
         Duration::from_micros(self.below(micros.max(1)))
     }
 
     /// Puts things in a random order.
-    pub fn shuffle<T>(&mut self, things: &mut [T]) {
-        for last in (1..things.len()).rev() {
+    pub fn shuffle<T>(&mut self, items: &mut [T]) {
+        for last in (1..items.len()).rev() {
             let other = self.below(last as u64 + 1);
-            things.swap(last, usize::try_from(other).unwrap_or(0));
+            items.swap(last, usize::try_from(other).unwrap_or(0));
         }
     }
 }

@@ -1,5 +1,5 @@
-//! A cluster of real containers: the compose file as it stands, under a project, names, a network and
-//! ports of its own, so that it meets neither another test nor somebody's own chain.
+//! A cluster of real containers: the compose file as it stands, under a project, names, a network
+//! and ports of its own, so that it meets neither another test nor somebody's own chain.
 
 mod chain;
 mod faults;
@@ -25,34 +25,37 @@ use crate::{
 };
 
 /// Most time for a command of Docker.
-const COMMAND: Duration = Duration::from_secs(60);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 /// The overlay that puts a filter before the engine's socket.
-const FILTER: &str = "docker-compose.filter.yml";
+const FILTER_OVERLAY: &str = "docker-compose.filter.yml";
 /// Tag of the images of the programs under test.
 const TAG: &str = "test";
 /// Nodes of the compose file.
 pub const COMPOSE_NODES: u16 = 4;
-/// Lines of each container's log that a failed test prints, and of so many nodes.
-const TAIL: &str = "40";
-const LOGS: u16 = 8;
+/// Lines of each container's log that a failed test prints.
+const LOG_TAIL_LINES: &str = "40";
+/// The number of nodes whose logs a failed test prints.
+const PRINTED_NODE_LOGS: u16 = 8;
 
 static IMAGES: OnceCell<()> = OnceCell::const_new();
 
-/// Runs a program to its end and gives what it printed.
+/// Runs a program to its end and returns what it printed.
 ///
 /// # Errors
 /// When it fails, with what it said.
 pub async fn run(command: &mut Command) -> anyhow::Result<String> {
-    let shown = format!("{:?}", command.as_std());
+    let command_line = format!("{:?}", command.as_std());
     command.stdin(Stdio::null()).kill_on_drop(true);
-    let output = tokio::time::timeout(COMMAND, command.output())
+    let output = tokio::time::timeout(COMMAND_TIMEOUT, command.output())
         .await
-        .with_context(|| format!("{shown} does not end"))?
-        .with_context(|| format!("{shown}: is Docker installed? scripts/test.sh installs it"))?;
+        .with_context(|| format!("{command_line} does not end"))?
+        .with_context(|| {
+            format!("{command_line}: is Docker installed? scripts/test.sh installs it")
+        })?;
     let text = String::from_utf8_lossy(&output.stdout).trim().to_owned();
     ensure!(
         output.status.success(),
-        "{shown}: {}: {}{text}",
+        "{command_line}: {}: {}{text}",
         output.status,
         String::from_utf8_lossy(&output.stderr)
     );
@@ -67,7 +70,7 @@ pub async fn docker(arguments: &[&str]) -> anyhow::Result<String> {
     run(Command::new("docker").args(arguments)).await
 }
 
-/// Name of the node's image, which [`images`] builds.
+/// Returns the name of the node's image, which [`images`] builds.
 pub fn node_image() -> String {
     format!("axolotl-node:{TAG}")
 }
@@ -99,8 +102,8 @@ pub struct DockerCluster {
     prefix: String,
     ports: Ports,
     environment: Vec<(String, String)>,
-    /// An empty file.
-    no_settings: NamedTempFile,
+    /// Passed to Compose in place of the repository's `.env`.
+    empty_env_file: NamedTempFile,
     /// What the scripts keep beside the containers.
     home: TempDir,
     http: reqwest::Client,
@@ -108,7 +111,7 @@ pub struct DockerCluster {
     program: String,
     /// A Compose file on top of `docker-compose.registry.yml`.
     overlay: Option<&'static str>,
-    finished: bool,
+    is_finished: bool,
 }
 
 impl DockerCluster {
@@ -120,17 +123,18 @@ impl DockerCluster {
         Self::prepare(&[]).await?.started().await
     }
 
-    /// As [`Self::start`], with the engine's socket behind the filter of `docker-compose.filter.yml`.
+    /// Works like [`Self::start`], with the engine's socket behind the filter of
+    /// `docker-compose.filter.yml`.
     ///
     /// # Errors
     /// When it does not come up.
     pub async fn start_behind_filter() -> anyhow::Result<Self> {
         let mut cluster = Self::prepare(&[]).await?;
-        cluster.overlay = Some(FILTER);
+        cluster.overlay = Some(FILTER_OVERLAY);
         cluster.started().await
     }
 
-    /// As [`Self::start`], with these timers.
+    /// Works like [`Self::start`], with these timers.
     ///
     /// # Errors
     /// When it does not come up.
@@ -141,7 +145,7 @@ impl DockerCluster {
         cluster.started().await
     }
 
-    /// As [`Self::start`], with another Compose than the one on the `PATH`.
+    /// Works like [`Self::start`], with another Compose than the one on the `PATH`.
     ///
     /// # Errors
     /// When it does not come up.
@@ -158,7 +162,8 @@ impl DockerCluster {
         Ok(self)
     }
 
-    /// A cluster of which nothing runs yet; `more` are further variables of the compose file.
+    /// Prepares a cluster without starting any container. `more` holds extra variables of the
+    /// Compose file.
     ///
     /// # Errors
     /// When there is no image, socket or free port.
@@ -187,8 +192,11 @@ impl DockerCluster {
             environment.push((name, (ports.rpc + number).to_string()));
         }
         const { assert!(COMPOSE_NODES < SPAN, "ports of started nodes lie above") };
-        let more = more.iter();
-        environment.extend(more.map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
+        environment.extend(
+            more.iter()
+                .map(|(name, value)| ((*name).to_owned(), (*value).to_owned())),
+        );
+
         let http = axolotl_service::http_client::builder()
             .no_proxy()
             .timeout(CALL)
@@ -197,16 +205,16 @@ impl DockerCluster {
             prefix,
             ports,
             environment,
-            no_settings: NamedTempFile::new()?,
+            empty_env_file: NamedTempFile::new()?,
             home: tempfile::tempdir()?,
             http,
             program: "docker-compose".to_owned(),
             overlay: None,
-            finished: false,
+            is_finished: false,
         })
     }
 
-    /// `docker-compose` for this cluster.
+    /// Builds a `docker-compose` command for this cluster.
     fn compose_command(&self, arguments: &[&str]) -> Command {
         let repository = binaries::repository();
         let files = ["docker-compose.registry.yml"]
@@ -214,10 +222,10 @@ impl DockerCluster {
             .chain(self.overlay);
         let files = files.flat_map(|file| ["-f".into(), repository.join(file)]);
         let mut command = Command::new(&self.program);
-        // No .env of the repository counts here.
+        // The empty file keeps Compose from reading the repository's `.env`.
         command
             .arg("--env-file")
-            .arg(self.no_settings.path())
+            .arg(self.empty_env_file.path())
             .args(files)
             .args(arguments)
             .envs(self.environment.iter().map(|(name, value)| (name, value)));
@@ -238,7 +246,7 @@ impl DockerCluster {
         self.environment.push((name.to_owned(), value.to_owned()));
     }
 
-    /// Variables that a script of the repository needs to work on this cluster.
+    /// Returns the variables that a script of the repository needs to work on this cluster.
     pub fn environment(&self) -> &[(String, String)] {
         &self.environment
     }
@@ -272,12 +280,12 @@ impl DockerCluster {
             .map(drop)
     }
 
-    /// The container of a node or of the `registry`.
+    /// Returns the container name of a node or of the `registry`.
     pub fn container(&self, name: &str) -> String {
         format!("{}{name}", self.prefix)
     }
 
-    /// `docker VERB … CONTAINER`: `kill`, `pause`, `unpause`, `stop`, `start`, `rm`.
+    /// Runs `docker VERB … CONTAINER`, such as `kill`, `pause`, `unpause`, `stop`, `start` or `rm`.
     ///
     /// # Errors
     /// As [`run`].
@@ -295,7 +303,7 @@ impl DockerCluster {
         docker(&[&["exec", &*container], words].concat()).await
     }
 
-    /// Labels of the nodes whose containers run, by number.
+    /// Returns the labels of the nodes whose containers run, by number.
     ///
     /// # Errors
     /// As [`run`].
@@ -303,7 +311,7 @@ impl DockerCluster {
         self.nodes_where(&["--filter", "status=running"]).await
     }
 
-    /// Labels of all nodes that have a container.
+    /// Returns the labels of all nodes that have a container.
     ///
     /// # Errors
     /// As [`run`].
@@ -322,7 +330,7 @@ impl DockerCluster {
         Ok(labels)
     }
 
-    /// Names of the volumes of this cluster.
+    /// Returns the names of the volumes of this cluster.
     ///
     /// # Errors
     /// As [`run`].
@@ -332,12 +340,12 @@ impl DockerCluster {
         Ok(text.lines().map(str::to_owned).collect())
     }
 
-    /// Address of the registry.
+    /// Returns the address of the registry.
     pub fn registry_url(&self) -> String {
         format!("http://127.0.0.1:{}", self.ports.registry)
     }
 
-    /// JSON-RPC at the address that stays.
+    /// Returns a client of the gateway, whose address stays the same when nodes change.
     ///
     /// # Errors
     /// When the HTTP client cannot be set up.
@@ -348,7 +356,7 @@ impl DockerCluster {
         )
     }
 
-    /// `GET` of the registry, as JSON.
+    /// Sends a `GET` request to the registry, and parses the response as JSON.
     ///
     /// # Errors
     /// When it does not answer, or not with 200.
@@ -356,7 +364,7 @@ impl DockerCluster {
         calls::get(&self.http, &format!("{}{path}", self.registry_url())).await
     }
 
-    /// `POST` of the registry with the admin token; gives status and body.
+    /// Posts to the registry with the admin token, and returns the status and the body.
     ///
     /// # Errors
     /// When it does not answer.
@@ -373,7 +381,7 @@ impl DockerCluster {
         Ok((status.as_u16(), text))
     }
 
-    /// The registry's status.
+    /// Returns the registry's status.
     ///
     /// # Errors
     /// When it does not answer.
@@ -381,7 +389,7 @@ impl DockerCluster {
         self.get("/status").await
     }
 
-    /// What the registry says of a node.
+    /// Returns what the registry says of a node.
     ///
     /// # Errors
     /// When it does not answer, or does not know the node.
@@ -394,10 +402,11 @@ impl DockerCluster {
         node.with_context(|| format!("the registry knows no {label}"))
     }
 
-    /// Waits until the status is as `wanted` says; it fails with what is missing.
+    /// Waits until `wanted` accepts the registry's status. Until then, `wanted` returns an error
+    /// that says what is missing.
     ///
     /// # Errors
-    /// After the deadline, with what was seen.
+    /// When the deadline passes, with what was seen.
     pub async fn wait(
         &self,
         what: &str,
@@ -415,7 +424,7 @@ impl DockerCluster {
     /// Waits until `nodes` nodes are healthy.
     ///
     /// # Errors
-    /// After the deadline.
+    /// When the deadline passes.
     pub async fn wait_healthy(
         &self,
         nodes: usize,
@@ -433,17 +442,18 @@ impl DockerCluster {
         .await
     }
 
-    /// Waits until a node votes in this start of its volume or a later one; gives how long that took.
+    /// Waits until a node votes with an incarnation (the start count of its volume) of at least
+    /// `start`. Returns how long that took.
     ///
     /// # Errors
-    /// After the deadline.
+    /// When the deadline passes.
     pub async fn wait_voting(
         &self,
         label: &str,
         start: u64,
         deadline: Duration,
     ) -> anyhow::Result<Duration> {
-        let begin = Instant::now();
+        let started_at = Instant::now();
         self.wait(&format!("{label} to vote"), deadline, |status| {
             let node = status.nodes.values().find(|node| node.id.as_str() == label);
             let node = node.with_context(|| format!("there is no {label}"))?;
@@ -457,10 +467,10 @@ impl DockerCluster {
             Ok(())
         })
         .await?;
-        Ok(begin.elapsed())
+        Ok(started_at.elapsed())
     }
 
-    /// A JSON-RPC client of a node, as the host reaches it.
+    /// Returns a JSON-RPC client of a node, as the host reaches it.
     ///
     /// # Errors
     /// When the registry does not know that.
@@ -470,7 +480,7 @@ impl DockerCluster {
         JsonRpc::new(&url, CALL)
     }
 
-    /// JSON-RPC clients of these nodes.
+    /// Returns JSON-RPC clients of these nodes.
     ///
     /// # Errors
     /// As [`Self::rpc`].
@@ -482,7 +492,7 @@ impl DockerCluster {
         Ok(clients)
     }
 
-    /// What a container wrote to its log.
+    /// Returns what a container wrote to its log.
     ///
     /// # Errors
     /// As [`run`].
@@ -493,7 +503,8 @@ impl DockerCluster {
         run(&mut command).await
     }
 
-    /// Runs a script of the repository on this cluster; gives its output, whether it went well or not.
+    /// Runs a script of the repository on this cluster; returns its output, whether it went well or
+    /// not.
     ///
     /// # Errors
     /// When it cannot be run.
@@ -514,14 +525,16 @@ impl DockerCluster {
             .with_context(|| format!("running {name}"))
     }
 
-    /// Ends a test that went well; makes sure that nothing is left.
+    /// Ends a successful test; makes sure that nothing is left.
     ///
     /// # Errors
     /// When something stays.
     pub async fn finish(mut self) -> anyhow::Result<()> {
-        self.finished = true;
+        self.is_finished = true;
         self.remove_all();
-        let (containers, volumes) = (self.present().await?, self.volumes().await?);
+
+        let containers = self.present().await?;
+        let volumes = self.volumes().await?;
         ensure!(
             containers.is_empty() && volumes.is_empty(),
             "left: {containers:?} {volumes:?}"
@@ -529,7 +542,7 @@ impl DockerCluster {
         Ok(())
     }
 
-    /// Removes containers, volumes and the network. For `Drop`, so it uses the blocking way.
+    /// Removes containers, volumes and the network. Blocks, because `Drop` calls it.
     fn remove_all(&self) {
         let list = |words: &[&str]| {
             let output = std::process::Command::new("docker").args(words).output();
@@ -545,10 +558,10 @@ impl DockerCluster {
                     .output();
             }
         };
-        // The registry first: it would replace what is removed before it.
+        // Remove the registry first, or it would replace the removed nodes.
         remove(&["rm", "-f"], self.container("registry"));
         remove(&["rm", "-f"], self.container("settings"));
-        if self.overlay == Some(FILTER) {
+        if self.overlay == Some(FILTER_OVERLAY) {
             remove(&["rm", "-f"], self.container("docker-filter"));
         }
         let network = format!("label=org.axolotl.network={}net", self.prefix);
@@ -566,11 +579,11 @@ impl DockerCluster {
     }
 
     fn print_logs(&self) {
-        let names = (1..=LOGS).map(|number| format!("node{number}"));
+        let names = (1..=PRINTED_NODE_LOGS).map(|number| format!("node{number}"));
         for name in ["registry".to_owned()].into_iter().chain(names) {
             let name = self.container(&name);
             let output = std::process::Command::new("docker")
-                .args(["logs", "--tail", TAIL, &name])
+                .args(["logs", "--tail", LOG_TAIL_LINES, &name])
                 .output();
             if let Ok(output) = output {
                 eprintln!(
@@ -585,7 +598,7 @@ impl DockerCluster {
 
 impl Drop for DockerCluster {
     fn drop(&mut self) {
-        if !self.finished {
+        if !self.is_finished {
             eprintln!("the test did not end well; the ends of its containers' logs:");
             self.print_logs();
         }

@@ -1,9 +1,9 @@
-//! Commands in documents: what is to be typed stands in fenced blocks, and a comment above a block
-//! says to the tests what a reader gathers from the text around it.
+//! Extracts the commands from a document. Commands are in fenced blocks, and a `<!-- test: … -->`
+//! comment above a block gives the tests the context that a reader gets from the prose.
 
 /// Begins a comment for the tests.
-const MARK: &str = "<!-- test: ";
-/// Ends it.
+const MARK_START: &str = "<!-- test: ";
+/// Ends a comment for the tests.
 const MARK_END: &str = " -->";
 
 /// A block, or a comment without one.
@@ -17,11 +17,11 @@ pub struct Step {
     pub mark: Option<String>,
     /// Language of the block, if there is one.
     pub language: Option<String>,
-    /// Its text; empty without a block.
+    /// The text of the block; empty without a block.
     pub text: String,
 }
 
-/// The steps of a document, in order.
+/// Returns the steps of a document, in order.
 pub fn steps(document: &str) -> Vec<Step> {
     let mut steps = Vec::new();
     let mut section = String::new();
@@ -43,11 +43,11 @@ pub fn steps(document: &str) -> Vec<Step> {
                 language: Some(language.to_owned()),
                 text: String::new(),
             });
-        } else if let Some(text) = line.strip_prefix(MARK) {
+        } else if let Some(text) = line.strip_prefix(MARK_START) {
             let text = text.trim_end_matches(MARK_END).to_owned();
-            steps.extend(alone(mark.replace((number, text)), &section));
+            steps.extend(step_without_block(mark.replace((number, text)), &section));
         } else if !line.is_empty() {
-            steps.extend(alone(mark.take(), &section));
+            steps.extend(step_without_block(mark.take(), &section));
             if let Some(heading) = line.strip_prefix("## ") {
                 section = heading.to_owned();
             }
@@ -56,8 +56,8 @@ pub fn steps(document: &str) -> Vec<Step> {
     steps
 }
 
-/// A comment that no block follows.
-fn alone(mark: Option<(usize, String)>, section: &str) -> Option<Step> {
+/// Returns the step for a comment that no block follows.
+fn step_without_block(mark: Option<(usize, String)>, section: &str) -> Option<Step> {
     let (line, text) = mark?;
     Some(Step {
         line,

@@ -5,14 +5,14 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use axolotl_common::registry_api::{Event, EventKind};
 
-/// Times of events are compared within one.
+/// The length of a day. Event times are compared modulo this length.
 pub const DAY: Duration = Duration::from_secs(24 * 60 * 60);
-/// Most time for the first event: there is one of the registry's own start.
-const FIRST: Duration = Duration::from_secs(10);
+/// Timeout for the first event. There always is one, for the registry's own start.
+const FIRST_EVENT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A stream that gives nothing more for this long has given everything.
-const SILENCE: Duration = Duration::from_millis(300);
+const IDLE_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// Everything that `GET /events` gives at once, oldest first.
+/// Returns everything that `GET /events` gives at once, oldest first.
 ///
 /// # Errors
 /// When the registry does not answer, or an event cannot be read.
@@ -24,12 +24,15 @@ pub async fn read(http: &reqwest::Client, registry: &str) -> anyhow::Result<Vec<
         response.status()
     );
     let mut text = Vec::new();
-    let mut limit = FIRST;
+    let mut limit = FIRST_EVENT_TIMEOUT;
     while let Ok(Ok(Some(chunk))) = tokio::time::timeout(limit, response.chunk()).await {
         text.extend_from_slice(&chunk);
-        limit = SILENCE;
+        limit = IDLE_TIMEOUT;
     }
-    ensure!(!text.is_empty(), "/events gave nothing within {FIRST:?}");
+    ensure!(
+        !text.is_empty(),
+        "/events gave nothing within {FIRST_EVENT_TIMEOUT:?}"
+    );
     let text = String::from_utf8(text).context("events are UTF-8")?;
     // The stream goes on: what follows the last empty line is not complete.
     let whole = text.rfind("\n\n").map_or("", |end| &text[..end]);
@@ -40,7 +43,7 @@ pub async fn read(http: &reqwest::Client, registry: &str) -> anyhow::Result<Vec<
         .collect()
 }
 
-/// Nobody was taken out of the set while it led, by the order of events.
+/// Checks, by the order of events, that no validator was removed while it was the leader.
 ///
 /// # Errors
 /// With the event that says so.
@@ -52,10 +55,14 @@ pub fn leaders_stay(events: &[Event]) -> anyhow::Result<()> {
             EventKind::Epoch => {
                 let why = event.data.as_ref().map(|data| &data["why"]);
                 let leaves = why.filter(|why| why["code"] == "leaves" || why["code"] == "surplus");
-                let led = leader.is_some_and(|node| {
+                let is_leader_removed = leader.is_some_and(|node| {
                     leaves.is_some_and(|why| why["data"]["node"] == node.as_str())
                 });
-                ensure!(!led, "the leader was taken out: {}", event.message);
+                ensure!(
+                    !is_leader_removed,
+                    "the leader was taken out: {}",
+                    event.message
+                );
             }
             _ => {}
         }
@@ -63,15 +70,16 @@ pub fn leaders_stay(events: &[Event]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The time of day of an RFC 3339 time in UTC.
+/// Returns the time of day of an RFC 3339 time in UTC.
 ///
 /// # Errors
-/// When it is none.
+/// When `time` does not have that format.
 pub fn time_of_day(time: &str) -> anyhow::Result<Duration> {
     let read = || {
         let clock = time.split_once('T')?.1.strip_suffix('Z')?;
         let mut parts = clock.split(':');
-        let (hours, minutes) = (parts.next()?, parts.next()?);
+        let hours = parts.next()?;
+        let minutes = parts.next()?;
         let seconds: f64 = parts.next()?.parse().ok()?;
         let whole = hours.parse::<u32>().ok()? * 60 + minutes.parse::<u32>().ok()?;
         Duration::try_from_secs_f64(f64::from(whole) * 60.0 + seconds).ok()

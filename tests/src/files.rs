@@ -1,4 +1,4 @@
-//! Directories as wholes, and genesis templates.
+//! Copies directory trees, and edits genesis templates.
 
 use std::{fs, os::unix::fs::FileTypeExt, path::Path};
 
@@ -25,13 +25,14 @@ pub fn copy_tree(from: &Path, to: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Replaces a directory by a copy of it. As with a machine's snapshot, directories keep their inodes, which leases are bound to.
+/// Replaces a directory by a copy of it. As with a machine's snapshot, directories keep their
+/// inodes, which leases are bound to.
 ///
 /// # Errors
 /// When something cannot be read or written.
-pub fn revert_tree(copy: &Path, place: &Path) -> anyhow::Result<()> {
-    fn clear(copy: &Path, place: &Path) -> std::io::Result<()> {
-        for entry in fs::read_dir(place)? {
+pub fn revert_tree(copy: &Path, destination: &Path) -> anyhow::Result<()> {
+    fn clear(copy: &Path, destination: &Path) -> std::io::Result<()> {
+        for entry in fs::read_dir(destination)? {
             let entry = entry?;
             match (entry.file_type()?.is_dir(), copy.join(entry.file_name())) {
                 (true, saved) if saved.is_dir() => clear(&saved, &entry.path())?,
@@ -41,11 +42,12 @@ pub fn revert_tree(copy: &Path, place: &Path) -> anyhow::Result<()> {
         }
         Ok(())
     }
-    clear(copy, place)?;
-    copy_tree(copy, place)
+    clear(copy, destination)?;
+    copy_tree(copy, destination)
 }
 
-/// Adds contracts to a genesis template until it exceeds 2 MiB, above which registry and nodes treat it as large.
+/// Adds contracts to a genesis template until it exceeds 2 MiB, above which registry and nodes
+/// treat it as large.
 pub fn enlarge_template(template: &mut serde_json::Value) {
     let contract =
         serde_json::json!({"balance": "1", "code": format!("0x{}", "00".repeat(20_000))});

@@ -1,5 +1,5 @@
-//! A chain that `axolotl bench fill` has made, the validators that continue it, and observers that join them. There is a
-//! registry only if the test asks for one.
+//! A chain that `axolotl bench fill` has made, the validators that continue it, and observers that
+//! join them. There is a registry only if the test asks for one.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -18,28 +18,30 @@ use crate::{
     processes, wait,
 };
 
-/// The first contract of a filled chain. A transaction that writes to one of its slots logs the slot as a topic.
+/// The first contract of a filled chain. A transaction that writes to one of its slots logs the
+/// slot as a topic.
 pub const CONTRACT: &str = "0xfc00000000000000000000000000000000000000";
 /// What a node logs when it begins to copy a state, with the key of the peer.
 pub const COPY_BEGINS: &str = "starting state sync";
-/// What it logs when it gives up that peer, with the key and the reason.
+/// What a node logs when it gives up on a state sync peer, with the key and the reason.
 pub const COPY_FAILS: &str = "state sync from a peer failed";
-/// What it logs when it has the state, with the key of the peer.
+/// What a node logs when it has the state, with the key of the peer.
 pub const COPIED: &str = "state sync from the peer finished";
 /// Validators of the chain.
 const VALIDATORS: usize = 4;
-/// Timeout for the command that makes the chain: a million blocks take five minutes on an idle machine.
-const FILL: Duration = Duration::from_secs(1_200);
+/// Timeout for the command that makes the chain: a million blocks take five minutes on an idle
+/// machine.
+const FILL_TIMEOUT: Duration = Duration::from_secs(1_200);
 
 /// A validator of a filled chain.
 pub struct FilledValidator {
-    /// Its key.
+    /// The validator's public key.
     pub key: PublicKey,
-    /// How it is started.
+    /// The settings with which the validator is started.
     pub node: HandNode,
-    /// Its process.
+    /// The validator's process id.
     pub pid: u32,
-    /// A client of it.
+    /// A JSON-RPC client of the validator.
     pub client: JsonRpc,
 }
 
@@ -47,15 +49,15 @@ pub struct FilledValidator {
 pub struct FilledChain {
     /// The validators.
     pub validators: Vec<FilledValidator>,
-    /// Their addresses.
+    /// The validators' libp2p addresses.
     addresses: Vec<String>,
     /// The genesis document.
     pub genesis: PathBuf,
 }
 
 impl FilledChain {
-    /// Makes a chain with these arguments of `axolotl bench fill`, and starts its validators. They admit the observers with
-    /// these labels, and get the variables of `env`.
+    /// Makes a chain with these arguments of `axolotl bench fill`, and starts its validators. They
+    /// admit the observers with these labels, and get the variables of `env`.
     ///
     /// # Errors
     /// When the chain cannot be made, or its validators do not answer.
@@ -69,7 +71,8 @@ impl FilledChain {
         Self::run(cluster, &filled, observers, env).await
     }
 
-    /// As [`Self::start`], with a registry that has taken over the chain: it replaces validators by processes of its own.
+    /// Works like [`Self::start`], with a registry that has taken over the chain: it replaces
+    /// validators by processes of its own.
     ///
     /// # Errors
     /// As [`Self::start`], and when the registry does not take it over.
@@ -81,9 +84,10 @@ impl FilledChain {
         let authority = DataDir::open(&cluster.home().join("authority"))?;
         let file = authority.path().join("node.key");
         // Earlier releases take only the public key, and add no epochs.
-        let key = match arguments.contains(&"--epochs") {
-            true => file.display().to_string(),
-            false => authority.key().public().to_string(),
+        let key = if arguments.contains(&"--epochs") {
+            file.display().to_string()
+        } else {
+            authority.key().public().to_string()
         };
         let arguments = [arguments, &["--authority-key", key.as_str()]].concat();
         let filled = fill(cluster, &arguments).await?;
@@ -94,7 +98,7 @@ impl FilledChain {
         adopt.arg("--data-dir").arg(cluster.registry_data());
         let output = tokio::time::timeout(START, adopt.output()).await??;
         ensure!(output.status.success(), "{output:?}");
-        // It answers once the join token is there.
+        // The registry answers only after it has written the join token.
         cluster.restart_registry().await?;
         let token = cluster.registry_data().join("join_token");
         let env = [
@@ -106,7 +110,7 @@ impl FilledChain {
         Ok(chain)
     }
 
-    /// Starts the validators of a chain, with further variables.
+    /// Starts the validators of a chain, with extra environment variables.
     async fn run(
         cluster: &mut Cluster,
         filled: &Value,
@@ -126,11 +130,13 @@ impl FilledChain {
         let mut nodes = Vec::with_capacity(VALIDATORS);
         for validator in filled["validators"].as_array().context("no validators")? {
             let text = |field: &str| validator[field].as_str().context("a missing field");
-            let (peer_id, node) = (text("peer_id")?, free_node(text("data_dir")?.into())?);
+            let peer_id = text("peer_id")?;
+            let node = node_on_free_ports(text("data_dir")?.into())?;
             let address = format!("/ip4/127.0.0.1/tcp/{}/p2p/{peer_id}", node.p2p);
             chain.addresses.push(address);
             nodes.push((PublicKey::from_peer_id(peer_id)?, node));
         }
+
         for (number, (key, mut node)) in nodes.into_iter().enumerate() {
             let mut others = chain.addresses.clone();
             others.remove(number);
@@ -148,6 +154,7 @@ impl FilledChain {
                 client,
             });
         }
+
         for validator in &chain.validators {
             wait::until("a validator", START, async || {
                 Ok(validator.client.block_number().await?)
@@ -162,7 +169,7 @@ impl FilledChain {
     /// # Errors
     /// When no port is free.
     pub fn observer(&self, cluster: &Cluster, label: &str) -> anyhow::Result<HandNode> {
-        let mut node = free_node(cluster.home().join(label))?;
+        let mut node = node_on_free_ports(cluster.home().join(label))?;
         node.env = vec![
             ("NODE_ID".to_owned(), label.to_owned()),
             ("ROLE".to_owned(), "observer".to_owned()),
@@ -175,8 +182,8 @@ impl FilledChain {
         Ok(node)
     }
 
-    /// Starts a peer that passes on the state of the first validator to an observer, and deceives it. The labels of both are among
-    /// those that the validators admit.
+    /// Starts a peer that passes on the state of the first validator to an observer, and deceives
+    /// it. The labels of both are among those that the validators admit.
     ///
     /// # Errors
     /// When the validator does not let it in.
@@ -206,8 +213,10 @@ impl FilledChain {
 
     /// Returns clients of the validators.
     pub fn clients(&self) -> Vec<JsonRpc> {
-        let validators = self.validators.iter();
-        validators.map(|one| one.client.clone()).collect()
+        self.validators
+            .iter()
+            .map(|validator| validator.client.clone())
+            .collect()
     }
 
     /// Kills a validator (-9).
@@ -224,19 +233,21 @@ impl FilledChain {
     /// # Errors
     /// When the node's program is missing.
     pub fn start_again(&mut self, cluster: &mut Cluster, number: usize) -> anyhow::Result<()> {
-        let validator = self.validators.get_mut(number);
-        let validator = validator.context("no such validator")?;
+        let validator = self
+            .validators
+            .get_mut(number)
+            .context("no such validator")?;
         validator.pid = cluster.start_hand(&validator.node)?;
         Ok(())
     }
 }
 
-/// Data directory of a validator.
+/// Returns the data directory of a validator.
 fn directory(cluster: &Cluster, number: usize) -> PathBuf {
     cluster.home().join(format!("filled{number}"))
 }
 
-/// The genesis document of the chain.
+/// Returns the genesis document of the chain.
 fn genesis_of(cluster: &Cluster) -> PathBuf {
     directory(cluster, 1).join("genesis.json")
 }
@@ -247,14 +258,14 @@ async fn fill(cluster: &Cluster, arguments: &[&str]) -> anyhow::Result<Value> {
     fill.args(["bench", "fill", "--json"]).args(arguments);
     let directories = (1..=VALIDATORS).map(|number| directory(cluster, number));
     fill.arg("--keys").args(directories);
-    let output = tokio::time::timeout(FILL, fill.output()).await??;
+    let output = tokio::time::timeout(FILL_TIMEOUT, fill.output()).await??;
     ensure!(output.status.success(), "{output:?}");
     let filled: Value = serde_json::from_slice(&output.stdout)?;
     println!("MEASURED {filled}");
     Ok(filled)
 }
 
-/// A client of a node that is started by hand.
+/// Returns a client of a node that is started by hand.
 ///
 /// # Errors
 /// When the HTTP client cannot be set up.
@@ -262,8 +273,8 @@ pub fn client_of(node: &HandNode) -> anyhow::Result<JsonRpc> {
     JsonRpc::new(&format!("http://127.0.0.1:{}", node.rpc), CALL)
 }
 
-/// A node on free ports.
-fn free_node(data: PathBuf) -> anyhow::Result<HandNode> {
+/// Returns a node on free ports.
+fn node_on_free_ports(data: PathBuf) -> anyhow::Result<HandNode> {
     Ok(HandNode {
         data,
         p2p: free_port()?,

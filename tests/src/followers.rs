@@ -1,4 +1,5 @@
-//! Followers: nodes that take their blocks from the JSON-RPC port of others. They live in a cluster's directory, and stop with it.
+//! Followers: nodes that take their blocks from the JSON-RPC port of others. They live in a
+//! cluster's directory, and stop with it.
 
 mod credentials;
 
@@ -22,7 +23,7 @@ use crate::{
 };
 
 /// Calls in one batch.
-const BATCH: usize = 50;
+const CALLS_PER_BATCH: usize = 50;
 
 /// A follower, and how it is started.
 pub struct Follower {
@@ -85,7 +86,7 @@ impl Follower {
             .with("FOLLOW_TOKEN_FILE", credentials.follower_token()))
     }
 
-    /// As [`Self::start`], at the end of a chain of settings.
+    /// Starts the process and returns the follower, to end a chain of builder calls.
     ///
     /// # Errors
     /// When the node's program is missing.
@@ -103,7 +104,7 @@ impl Follower {
         Ok(())
     }
 
-    /// Stops the process in order.
+    /// Stops the process gracefully.
     ///
     /// # Errors
     /// When it does not run, or stays.
@@ -185,7 +186,7 @@ impl Follower {
     /// Waits until the follower is ready.
     ///
     /// # Errors
-    /// After the deadline.
+    /// When the deadline passes.
     pub async fn wait_ready(&self) -> anyhow::Result<()> {
         wait::until(&format!("{} to be ready", self.label), START, async || {
             let why = self.unready().await?;
@@ -198,7 +199,7 @@ impl Follower {
     /// Waits until the follower is unready with this code.
     ///
     /// # Errors
-    /// After the deadline.
+    /// When the deadline passes.
     pub async fn wait_unready(&self, code: &str) -> anyhow::Result<()> {
         self.wait_problem(code, |why| why.code == code).await
     }
@@ -206,11 +207,11 @@ impl Follower {
     /// Waits until the follower has no upstream, and gives this text as a cause.
     ///
     /// # Errors
-    /// After the deadline.
+    /// When the deadline passes.
     pub async fn wait_refused(&self, cause: &str) -> anyhow::Result<()> {
-        let names_it =
+        let names_cause =
             |why: &Problem| why.code == "no_upstream" && json!(why).to_string().contains(cause);
-        self.wait_problem(cause, names_it).await
+        self.wait_problem(cause, names_cause).await
     }
 
     async fn wait_problem(
@@ -226,8 +227,8 @@ impl Follower {
         .await
     }
 
-    /// Waits until the follower is ready and holds a node's chain from block 1 to the present head. Then compares every block,
-    /// every receipt, and the development accounts with their proofs.
+    /// Waits until the follower is ready and holds a node's chain from block 1 to the present head.
+    /// Then compares every block, every receipt, and the development accounts with their proofs.
     ///
     /// # Errors
     /// With the first answer that differs.
@@ -264,7 +265,7 @@ impl Follower {
         calls: impl Iterator<Item = Value>,
     ) -> anyhow::Result<()> {
         let calls: Vec<Value> = calls.collect();
-        for calls in calls.chunks(BATCH) {
+        for calls in calls.chunks(CALLS_PER_BATCH) {
             let expected = node.batch(method, calls).await?;
             let found = self.client.batch(method, calls).await?;
             for ((params, expected), found) in calls.iter().zip(expected).zip(found) {
@@ -291,7 +292,8 @@ pub async fn genesis_hash(node: &JsonRpc) -> anyhow::Result<String> {
     hash.with_context(|| format!("no genesis in {status}"))
 }
 
-/// Checks that none of these followers is ready while a node's chain grows by some blocks. One that does not answer is not ready.
+/// Checks that none of these followers is ready while a node's chain grows by some blocks. One that
+/// does not answer is not ready.
 ///
 /// # Errors
 /// When one is ready, or the chain does not grow.

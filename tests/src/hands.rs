@@ -13,18 +13,19 @@ use crate::{
 };
 
 /// Tokens for validators, so many that none of the tests runs out of them.
-const TOKENS: usize = 16;
+const TOKEN_COUNT: usize = 16;
 
 /// Nodes `node1`, `node2`, … on the ports that a runtime would give them, and their registry.
 pub struct Hands {
     /// The registry, and everything that is asked of it.
     pub cluster: Cluster,
     /// Tokens for validators that no node has used.
-    tokens: Vec<String>,
+    unused_tokens: Vec<String>,
 }
 
 impl Hands {
-    /// Starts a registry and the nodes of a genesis, and waits until all are healthy and make blocks.
+    /// Starts a registry and the nodes of a genesis, and waits until all are healthy and make
+    /// blocks.
     ///
     /// # Errors
     /// When they do not come up.
@@ -34,15 +35,15 @@ impl Hands {
             registry_env: vec![("RUNTIME".to_owned(), "none".to_owned())],
         };
         let mut cluster = Cluster::prepare(options)?;
-        // It answers once the tokens are there.
+        // The registry answers only after it has written its tokens.
         cluster.restart_registry().await?;
         let mut hands = Self {
             cluster,
-            tokens: Vec::new(),
+            unused_tokens: Vec::new(),
         };
-        for _ in 0..TOKENS {
+        for _ in 0..TOKEN_COUNT {
             let token = hands.issue_token().await?;
-            hands.tokens.push(token);
+            hands.unused_tokens.push(token);
         }
         for number in 1..=nodes {
             hands.run(&format!("node{number}"))?;
@@ -59,27 +60,29 @@ impl Hands {
         let mut command = Command::new(binaries::axolotl()?);
         command.args(["registry", "tokens", "create", "--port", port, "--data-dir"]);
         let output = command.arg(self.cluster.registry_data()).output().await?;
-        let said = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "no token: {said}");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.success(), "no token: {stderr}");
         Ok(String::from_utf8(output.stdout)?)
     }
 
-    /// Data directory of a node.
+    /// Returns the data directory of a node.
     pub fn data(&self, label: &str) -> PathBuf {
         self.cluster.home().join(label)
     }
 
-    /// How a node is started: with its directory, its ports, and its label as the one that it wishes.
+    /// Returns a node's settings: its directory, its ports, and the label that it requests.
     ///
     /// # Errors
     /// When the label has no number.
     pub fn node(&self, label: &str) -> anyhow::Result<HandNode> {
-        let place: u16 = label.trim_start_matches("node").parse()?;
-        let (ports, place) = (self.cluster.ports(), place.saturating_sub(1));
+        let number: u16 = label.trim_start_matches("node").parse()?;
+        let ports = self.cluster.ports();
+        let port_offset = number.saturating_sub(1);
+
         let mut node = self.cluster.hand(label)?;
-        node.p2p = ports.p2p + place;
-        node.http = ports.http + place;
-        node.rpc = ports.rpc + place;
+        node.p2p = ports.p2p + port_offset;
+        node.http = ports.http + port_offset;
+        node.rpc = ports.rpc + port_offset;
         node.env.push(("NODE_ID".to_owned(), label.to_owned()));
         Ok(node)
     }
@@ -92,7 +95,7 @@ impl Hands {
         self.run_with(label, &[])
     }
 
-    /// As [`Self::run`], with more settings.
+    /// Works like [`Self::run`], with more settings.
     ///
     /// # Errors
     /// When the node's program is missing.
@@ -103,7 +106,7 @@ impl Hands {
         self.cluster.start_hand(&node)
     }
 
-    /// As [`Self::run`], by a wall clock that the test sets.
+    /// Works like [`Self::run`], under a wall clock that the test sets.
     ///
     /// # Errors
     /// When a program is missing.
@@ -112,12 +115,12 @@ impl Hands {
         self.cluster.start_hand_by(&node, clock)
     }
 
-    /// How a node is started, with a token for its first time.
+    /// Returns a node's settings, with a join token for its first start.
     fn with_token(&mut self, label: &str) -> anyhow::Result<HandNode> {
         let mut node = self.node(label)?;
         let file = self.cluster.home().join(format!("{label}.token"));
         if !node.data.join("node.key").exists() {
-            let token = self.tokens.pop().context("all tokens are used")?;
+            let token = self.unused_tokens.pop().context("all tokens are used")?;
             fs::write(&file, token)?;
         }
         let file = file.display().to_string();
@@ -125,7 +128,7 @@ impl Hands {
         Ok(node)
     }
 
-    /// Ends a node in order, and waits until it is gone.
+    /// Stops a node gracefully, and waits until its process is gone.
     ///
     /// # Errors
     /// When it does not run or does not end.

@@ -45,11 +45,13 @@ async fn inject(pid: u32, calls: &str, fault: &str) -> anyhow::Result<Child> {
     Ok(tracer)
 }
 
-/// Returns the lines of a release that registers and reports like any other, and never votes.
+/// Returns the shell script of a faulty release that registers and sends heartbeats, but never
+/// votes.
 pub fn mute(program: &Path) -> anyhow::Result<String> {
     let tracer = binaries::repository().join("tests/src/mute.py");
-    // The registry knows its nodes by their environment: the tracer has another one.
-    let (home, path) = (env::var("HOME")?, env::var("PATH")?);
+    // The registry recognises its nodes by their environment, so the tracer gets a different one.
+    let home = env::var("HOME")?;
+    let path = env::var("PATH")?;
     Ok(format!(
         "env -i HOME='{home}' PATH='{path}' python3 '{}' $$ &\nexec '{}' \"$@\"",
         tracer.display(),

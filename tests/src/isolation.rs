@@ -6,10 +6,10 @@ use tokio::process::Command;
 /// Set for the test process inside the namespaces.
 const ISOLATED: &str = "TEST_IS_ISOLATED";
 
-/// Runs the calling test again in new namespaces, and there `scenario`.
+/// Reruns the calling test in new namespaces, where it executes `scenario`.
 ///
 /// # Errors
-/// When it fails there.
+/// When the test fails inside the namespaces.
 pub async fn run(scenario: impl AsyncFnOnce() -> anyhow::Result<()>) -> anyhow::Result<()> {
     if std::env::var_os(ISOLATED).is_some() {
         return scenario().await;

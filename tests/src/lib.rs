@@ -1,16 +1,17 @@
-//! What the tests with several processes share.
+//! The shared harness of the tests that run several processes.
 //!
 //! A test starts a [`Cluster`] of real processes from the built binaries, in a directory of its own
 //! and on ports of its own, waits for conditions with deadlines ([`wait::until`]), and ends with
 //! [`Cluster::finish`]. A cluster that is dropped before that prints the ends of its logs; either
 //! way every process is killed. How many clusters run at once is set in `.config/nextest.toml`.
 //!
-//! - **Timers.** `Timers::Short` divides the registry's `Timings` and the seal veto by three. Round timeouts and a node's 10 s
-//!   settling time stay. Tests of the README's failover, replacement and recovery times use production timers.
-//! - **Waiting.** `wait::until` backs off from 20 to 200 ms. Use `until_polling` to catch a brief state or to time something
-//!   closely.
-//! - **Load.** `Load` runs flat out while a test waits for it and for a second afterwards, and slowly otherwise. `unthrottle`
-//!   lifts that.
+//! - **Timers.** `Timers::Short` divides the registry's `Timings` and the seal veto by three. Round
+//!   timeouts and a node's 10 s settling time stay. Tests of the README's failover, replacement and
+//!   recovery times use production timers.
+//! - **Waiting.** `wait::until` backs off from 20 to 200 ms. Use `until_polling` to catch a brief
+//!   state or to time something closely.
+//! - **Load.** `Load` runs flat out while a test waits for it and for a second afterwards, and
+//!   slowly otherwise. `unthrottle` lifts that.
 
 pub mod application;
 pub mod binaries;
@@ -69,18 +70,19 @@ pub use load::{Acknowledged, Load};
 pub use setup::{HandNode, Options};
 pub use timers::Timers;
 
-/// How often a scenario is repeated: `full` with `AXOLOTL_SOAK=1` (scripts/soak.sh), else `short`.
+/// Returns how often a scenario is repeated: `full` with `AXOLOTL_SOAK=1` (scripts/soak.sh), else
+/// `short`.
 pub fn rounds(short: usize, full: usize) -> usize {
     if soak() { full } else { short }
 }
 
-/// What a long run must keep to. A short one has one or two samples, on a machine that also builds: it is
-/// to find what hangs, not what is slow.
+/// Returns `bound` in a soak run, and three times as much otherwise. A short run takes one or two
+/// samples on a machine that also builds, so it looks for hangs and not for slowness.
 pub fn limit(bound: std::time::Duration) -> std::time::Duration {
     if soak() { bound } else { 3 * bound }
 }
 
-/// Whether this is a long run.
+/// Returns whether this is a soak run, the long form of the tests.
 pub fn soak() -> bool {
     std::env::var("AXOLOTL_SOAK").is_ok_and(|value| value == "1")
 }

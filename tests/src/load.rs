@@ -1,4 +1,4 @@
-//! Transfers under way while things fail, and which of them were acknowledged.
+//! Sends transfers while a test injects faults, and records which were acknowledged.
 
 use std::{
     collections::BTreeMap,
@@ -26,12 +26,15 @@ pub const FEES: Fees = Fees {
     tip: 1_000_000_000,
 };
 /// Without a receipt for this long, a transfer is handed to the next node as well.
-const RESEND: Duration = Duration::from_millis(500);
-/// Senders run flat out for this long after a test last waited for them, which is when tests inject faults.
-const BURST: Duration = Duration::from_secs(1);
-/// Pause between a sender's transfers otherwise. Flat out, a cluster takes most of a core, and several run at once.
-const PAUSE: Duration = Duration::from_secs(1);
-/// Timeout for one transfer, faults included; a long run stops validators for ten minutes.
+const RESEND_AFTER: Duration = Duration::from_millis(500);
+/// Senders run flat out for this long after a test last waited for them, which is when tests inject
+/// faults.
+const BURST_DURATION: Duration = Duration::from_secs(1);
+/// Pause between a sender's transfers otherwise. Flat out, a cluster takes most of a core, and
+/// several run at once.
+const THROTTLED_PAUSE: Duration = Duration::from_secs(1);
+/// Returns the timeout for one transfer, faults included. A soak run stops validators for ten
+/// minutes.
 fn deadline() -> Duration {
     Duration::from_secs(if crate::soak() { 900 } else { 180 })
 }
@@ -49,22 +52,22 @@ pub struct Acknowledged {
 
 /// Why transfers are not acknowledged.
 #[derive(Default)]
-struct Trouble {
+struct SendFailures {
     /// The error of the first sender that failed.
-    fatal: OnceLock<String>,
+    first_fatal_error: OnceLock<String>,
     /// The last attempt that brought no receipt, by the node's URL.
-    attempts: Mutex<BTreeMap<String, String>>,
+    last_attempt_by_url: Mutex<BTreeMap<String, String>>,
 }
 
-impl Trouble {
+impl SendFailures {
     fn note(&self, node: &JsonRpc, attempt: String) {
-        let mut attempts = self.attempts.lock();
-        attempts.insert(node.url().to_owned(), attempt);
+        let mut last_attempt_by_url = self.last_attempt_by_url.lock();
+        last_attempt_by_url.insert(node.url().to_owned(), attempt);
     }
 
     fn describe(&self) -> String {
-        let attempts = self.attempts.lock();
-        format!("last failed attempts: {attempts:?}")
+        let last_attempt_by_url = self.last_attempt_by_url.lock();
+        format!("last failed attempts: {last_attempt_by_url:?}")
     }
 }
 
@@ -72,11 +75,11 @@ impl Trouble {
 pub struct Load {
     acknowledged: Arc<Mutex<Vec<Acknowledged>>>,
     count: Arc<AtomicUsize>,
-    trouble: Arc<Trouble>,
+    failures: Arc<SendFailures>,
     nodes: watch::Sender<Vec<JsonRpc>>,
     stop: watch::Sender<bool>,
     /// When the current burst ends; `None` if it never does.
-    burst: watch::Sender<Option<Instant>>,
+    burst_end: watch::Sender<Option<Instant>>,
     senders: JoinSet<anyhow::Result<()>>,
 }
 
@@ -90,22 +93,24 @@ impl Load {
         let first = nodes.first().context("no node to send to")?;
         let chain_id = first.chain_id().await?;
         let (stop, stopped) = watch::channel(false);
-        let burst = watch::Sender::new((!crate::soak()).then(|| Instant::now() + BURST));
-        let (present, receiver) = watch::channel(nodes.to_vec());
+        let burst_end =
+            watch::Sender::new((!crate::soak()).then(|| Instant::now() + BURST_DURATION));
+        let (nodes_sender, receiver) = watch::channel(nodes.to_vec());
         let acknowledged = Arc::new(Mutex::new(Vec::new()));
         let count = Arc::new(AtomicUsize::new(0));
-        let trouble = Arc::new(Trouble::default());
+        let failures = Arc::new(SendFailures::default());
+
         let mut tasks = JoinSet::new();
         for index in 0..senders.min(DEV_SECRETS.len()) {
             let sender = Sender {
                 account: Account::dev(index),
                 chain_id,
                 nodes: receiver.clone(),
-                burst: burst.subscribe(),
-                place: index,
+                burst_end: burst_end.subscribe(),
+                rotation_index: index,
                 acknowledged: acknowledged.clone(),
                 count: count.clone(),
-                trouble: trouble.clone(),
+                failures: failures.clone(),
             };
             let nonce = first.nonce(sender.account.address()).await?;
             tasks.spawn(sender.run(nonce, stopped.clone()));
@@ -113,25 +118,25 @@ impl Load {
         Ok(Self {
             acknowledged,
             count,
-            trouble,
-            nodes: present,
+            failures,
+            nodes: nodes_sender,
             stop,
-            burst,
+            burst_end,
             senders: tasks,
         })
     }
 
     /// Keeps the senders running flat out, as they always do in a soak run.
     pub fn unthrottle(&self) {
-        self.burst.send_replace(None);
+        self.burst_end.send_replace(None);
     }
 
-    /// From now on transfers are handed to these nodes.
+    /// Redirects further transfers to these nodes.
     pub fn follow(&self, nodes: Vec<JsonRpc>) {
         self.nodes.send_replace(nodes);
     }
 
-    /// Transfers acknowledged so far.
+    /// Returns the number of transfers acknowledged so far.
     pub fn count(&self) -> usize {
         self.count.load(Ordering::Relaxed)
     }
@@ -139,28 +144,28 @@ impl Load {
     /// Waits until `more` transfers more are acknowledged: the chain goes on.
     ///
     /// # Errors
-    /// After the deadline, or as soon as a sender has failed.
+    /// When the deadline passes, or as soon as a sender has failed.
     pub async fn wait_for_more(&self, more: usize, deadline: Duration) -> anyhow::Result<()> {
         let goal = self.count() + more;
         wait::until("acknowledged transfers", deadline, async || {
-            self.burst
-                .send_modify(|end| *end = end.map(|_| Instant::now() + BURST));
+            self.burst_end
+                .send_modify(|end| *end = end.map(|_| Instant::now() + BURST_DURATION));
             let count = self.count();
-            let is_over = count >= goal || self.trouble.fatal.get().is_some();
-            ensure!(is_over, "{count} of {goal}; {}", self.trouble.describe());
+            let is_over = count >= goal || self.failures.first_fatal_error.get().is_some();
+            ensure!(is_over, "{count} of {goal}; {}", self.failures.describe());
             Ok(())
         })
         .await?;
-        if let Some(error) = self.trouble.fatal.get() {
-            bail!("a sender failed: {error}; {}", self.trouble.describe());
+        if let Some(error) = self.failures.first_fatal_error.get() {
+            bail!("a sender failed: {error}; {}", self.failures.describe());
         }
         Ok(())
     }
 
-    /// Lets each sender end its transfer, and gives everything that was acknowledged.
+    /// Lets each sender end its transfer, and returns everything that was acknowledged.
     ///
     /// # Errors
-    /// When a sender saw something that must not be.
+    /// When a transfer was refused unexpectedly, failed, or got no receipt in time.
     pub async fn stop(mut self) -> anyhow::Result<Vec<Acknowledged>> {
         self.stop.send_replace(true);
         while let Some(ended) = self.senders.join_next().await {
@@ -175,24 +180,26 @@ struct Sender {
     account: Account,
     chain_id: u64,
     nodes: watch::Receiver<Vec<JsonRpc>>,
-    burst: watch::Receiver<Option<Instant>>,
-    place: usize,
+    burst_end: watch::Receiver<Option<Instant>>,
+    rotation_index: usize,
     acknowledged: Arc<Mutex<Vec<Acknowledged>>>,
     count: Arc<AtomicUsize>,
-    trouble: Arc<Trouble>,
+    failures: Arc<SendFailures>,
 }
 
 impl Sender {
     async fn run(mut self, mut nonce: u64, stop: watch::Receiver<bool>) -> anyhow::Result<()> {
         while !*stop.borrow() {
             self.pace().await;
-            let to = Account::dev((self.place + 1) % DEV_SECRETS.len()).address();
+            let to = Account::dev((self.rotation_index + 1) % DEV_SECRETS.len()).address();
             let signed = self
                 .account
                 .transfer(self.chain_id, nonce, to, U256::from(1), FEES);
             let outcome = self.send(&signed).await;
             let acknowledged = outcome.inspect_err(|error| {
-                self.trouble.fatal.get_or_init(|| format!("{error:#}"));
+                self.failures
+                    .first_fatal_error
+                    .get_or_init(|| format!("{error:#}"));
             })?;
             let mut all = self.acknowledged.lock();
             all.push(acknowledged);
@@ -204,23 +211,24 @@ impl Sender {
 
     async fn pace(&mut self) {
         let is_bursting = |end: &Option<Instant>| end.is_none_or(|end| Instant::now() < end);
-        let _ = tokio::time::timeout(PAUSE, self.burst.wait_for(is_bursting)).await;
+        let _ = tokio::time::timeout(THROTTLED_PAUSE, self.burst_end.wait_for(is_bursting)).await;
     }
 
     async fn send(&mut self, signed: &Signed) -> anyhow::Result<Acknowledged> {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         loop {
-            self.place += 1;
+            self.rotation_index += 1;
             let node = {
                 let nodes = self.nodes.borrow();
-                nodes[self.place % nodes.len()].clone()
+                nodes[self.rotation_index % nodes.len()].clone()
             };
             let mut last_error = node.send_raw(&signed.raw).await.err();
             if let Some(RpcError::Refused {
                 message, reason, ..
             }) = &last_error
             {
-                // It is in the pool or a block already, or this node's disk is full or slow and the next may take it.
+                // These refusals are harmless: the transfer is already in the pool or in a block,
+                // or this node's disk is full or slow and the next node may accept it.
                 let expected = ["already_known", "nonce_too_low", "journal"].map(Some);
                 ensure!(
                     expected.contains(&reason.as_deref()),
@@ -229,8 +237,9 @@ impl Sender {
                     signed.hash
                 );
             }
-            let sent = Instant::now();
-            while sent.elapsed() < RESEND {
+
+            let sent_at = Instant::now();
+            while sent_at.elapsed() < RESEND_AFTER {
                 match node.receipt(signed.hash).await {
                     Ok(Some(receipt)) => {
                         ensure!(receipt.success, "transfer {} failed", signed.hash);
@@ -240,19 +249,20 @@ impl Sender {
                             block_hash: receipt.block_hash,
                         });
                     }
-                    Ok(None) => wait::span(wait::backoff(begun.elapsed())).await,
+                    Ok(None) => wait::span(wait::backoff(started_at.elapsed())).await,
                     // This node is down: ask another, but not in a hot loop.
                     Err(error) => {
                         last_error = Some(error);
-                        wait::span(wait::backoff(begun.elapsed())).await;
+                        wait::span(wait::backoff(started_at.elapsed())).await;
                         break;
                     }
                 }
             }
+
             let answer =
                 last_error.map_or_else(|| "accepted".to_owned(), |error| error.to_string());
-            self.trouble.note(&node, answer);
-            if begun.elapsed() > deadline() {
+            self.failures.note(&node, answer);
+            if started_at.elapsed() > deadline() {
                 bail!(
                     "transfer {} has no receipt after {:?}",
                     signed.hash,

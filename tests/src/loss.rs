@@ -16,43 +16,45 @@ pub const RECOVERED: Duration = Duration::from_secs(60);
 /// Timeout of each wait.
 pub const AGAIN: Duration = Duration::from_secs(60);
 
-/// When a recovery came to which phase, counted from the loss.
+/// The time at which a recovery reached each phase, counted from the loss of the quorum.
 #[derive(Clone, Debug)]
 pub struct Timeline {
-    begun: Instant,
+    lost_at: Instant,
     steps: Vec<(String, Duration)>,
 }
 
 impl Timeline {
-    /// The quorum is lost now.
+    /// Starts a timeline at the moment when the quorum is lost.
     pub fn begin() -> Self {
         Self {
-            begun: Instant::now(),
+            lost_at: Instant::now(),
             steps: Vec::new(),
         }
     }
 
-    /// Time since the loss.
+    /// Returns the time since the loss.
     pub fn elapsed(&self) -> Duration {
-        self.begun.elapsed()
+        self.lost_at.elapsed()
     }
 
-    /// Something is so from now on; reported twice in a row, it counts once.
+    /// Records that the phase `what` was reached. Consecutive reports of one phase count once.
     pub fn note(&mut self, what: &str) {
         if self.steps.last().is_none_or(|(last, _)| last != what) {
-            self.steps.push((what.to_owned(), self.begun.elapsed()));
+            self.steps.push((what.to_owned(), self.lost_at.elapsed()));
         }
     }
 
-    /// All steps with their times.
+    /// Returns all steps with their times.
     pub fn text(&self) -> String {
-        let steps = self.steps.iter();
-        let steps = steps.map(|(what, at)| format!("{what} {:.1} s", at.as_secs_f64()));
-        steps.collect::<Vec<_>>().join(", ")
+        self.steps
+            .iter()
+            .map(|(what, at)| format!("{what} {:.1} s", at.as_secs_f64()))
+            .collect::<Vec<_>>()
+            .join(", ")
     }
 }
 
-/// What the registry says about the loss, for a failure's text.
+/// Returns what the registry says about the loss, for a failure's text.
 pub fn words(status: &StatusResponse) -> String {
     match &status.recovery {
         Some(recovery) => format!("{:?}: {}", recovery.phase, recovery.summary),
@@ -68,7 +70,8 @@ pub async fn take_away(cluster: &mut Cluster, gone: &[String]) -> anyhow::Result
     cluster.refresh().await?;
     let pids = gone.iter().map(|label| cluster.pid(label));
     let pids: Vec<u32> = pids.collect::<Result<_, _>>()?;
-    let begun = Timeline::begin();
+
+    let timeline = Timeline::begin();
     for pid in &pids {
         processes::signal(*pid, Signal::TERM)?;
     }
@@ -76,14 +79,14 @@ pub async fn take_away(cluster: &mut Cluster, gone: &[String]) -> anyhow::Result
         processes::wait_gone(*pid).await?;
         cluster.wipe(label)?;
     }
-    Ok(begun)
+    Ok(timeline)
 }
 
-/// Waits until none of `gone` is a validator, all `n` vote, and nothing is left to do; notes the phases
-/// until then.
+/// Waits until none of `gone` is a validator, all `n` vote, and nothing is left to do; notes the
+/// phases until then.
 ///
 /// # Errors
-/// After the deadline.
+/// When the deadline passes.
 pub async fn recovered(
     cluster: &Cluster,
     gone: &[String],
@@ -111,16 +114,16 @@ pub async fn recovered(
     Ok(())
 }
 
-/// From now on `traffic` goes through the validators; waits until it is acknowledged.
+/// Redirects `traffic` to the current validators, and waits until more transfers are acknowledged.
 ///
 /// # Errors
-/// After the deadline.
+/// When the deadline passes.
 pub async fn blocks_again(cluster: &mut Cluster, traffic: &Load) -> anyhow::Result<()> {
     traffic.follow(cluster.voters().await?);
     traffic.wait_for_more(10, AGAIN).await
 }
 
-/// Ends a test that went well, after a look at all consensus logs that are left.
+/// Ends a successful test, after a look at all consensus logs that are left.
 ///
 /// # Errors
 /// When something stays, or a validator signed two things in one place.
@@ -130,7 +133,7 @@ pub async fn finish(mut cluster: Cluster) -> anyhow::Result<()> {
     cluster.finish().await
 }
 
-/// What the registry reported of recoveries, step by step.
+/// Returns what the registry reported of recoveries, step by step.
 ///
 /// # Errors
 /// When it does not answer, or reported nothing.
@@ -144,10 +147,11 @@ pub async fn events(cluster: &Cluster) -> anyhow::Result<Vec<String>> {
     Ok(events)
 }
 
-/// No record beyond `records` was signed, and none of these nodes is sealed.
+/// Checks that the registry still has `records` epoch records and none pending, and that no
+/// survivor is sealed.
 ///
 /// # Errors
-/// When one was, or a node does not answer.
+/// When a record was signed, a survivor is sealed, or a node does not answer.
 pub async fn nothing_done(
     cluster: &Cluster,
     records: usize,

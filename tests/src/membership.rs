@@ -7,24 +7,27 @@ use axolotl_common::registry_api::{MembershipResponse, Role, StatusResponse};
 
 use crate::wait;
 
-/// Labels of the validators of the epoch in force, in list order.
+/// Returns the labels of the validators of the epoch in force, in list order.
 ///
 /// # Errors
 /// When there is no epoch yet.
 pub fn validators(membership: MembershipResponse) -> anyhow::Result<Vec<String>> {
     let epoch = membership.epoch.context("no epoch yet")?;
-    let mut records = membership.records.into_iter();
-    let record = records.find(|signed| signed.record.number == epoch);
+    let record = membership
+        .records
+        .into_iter()
+        .find(|signed| signed.record.number == epoch);
     let members = record.context("no record of the epoch")?.record.members;
     let label = |member: &axolotl_common::Member| member.node_id.to_string();
     Ok(members.iter().map(label).collect())
 }
 
-/// Waits until the validators will not change without a new fault or request: there are as many as desired, each votes
-/// according to a heartbeat that arrived during this call, and the registry plans nothing.
+/// Waits until the validators will not change without a new fault or request: there are as many as
+/// desired, each votes according to a heartbeat that arrived during this call, and the registry
+/// plans nothing.
 ///
-/// A full set of voters is not enough. The registry may not have noticed the last fault yet, a record may be pending, and a
-/// validator in a crash loop is replaced although it votes again.
+/// A full set of voters is not enough. The registry may not have noticed the last fault yet, a
+/// record may be pending, and a validator in a crash loop is replaced although it votes again.
 ///
 /// # Errors
 /// When the first call of `status` fails, or after the deadline.
@@ -40,9 +43,14 @@ pub async fn wait_at_rest(
             "planned: {:?}",
             now.planned_work
         );
-        let nodes = now.nodes.values();
-        let validators: Vec<_> = nodes.filter(|node| node.role == Role::Validator).collect();
-        let (count, target) = (validators.len(), now.target_nodes);
+
+        let validators: Vec<_> = now
+            .nodes
+            .values()
+            .filter(|node| node.role == Role::Validator)
+            .collect();
+        let count = validators.len();
+        let target = now.target_nodes;
         ensure!(count == target, "{count} validators, {target} desired");
         for node in validators {
             let earlier = before.get(&node.id);

@@ -1,7 +1,8 @@
 //! Ports for tests that run concurrently, in one process or in many.
 //!
-//! Probing is not enough, because a port is also free while its node is down. A test therefore reserves a TCP port by
-//! binding the UDP port with the same number: a machine-wide lock that the kernel releases when the process exits.
+//! Probing is not enough, because a port is also free while its node is down. A test therefore
+//! reserves a TCP port by binding the UDP port with the same number: a machine-wide lock that the
+//! kernel releases when the process exits.
 
 use std::{
     net::{TcpListener, UdpSocket},
@@ -21,9 +22,9 @@ pub const SINGLE: Range<u16> = 10_000..12_000;
 /// The ports of one cluster.
 #[derive(Clone, Copy, Debug)]
 pub struct Ports {
-    /// The registry's.
+    /// The registry's port.
     pub registry: u16,
-    /// Node 1's libp2p port; node k has the k-1st after it, here and below.
+    /// Node 1's libp2p port. Node k uses this port plus k - 1, and likewise for HTTP and JSON-RPC.
     pub p2p: u16,
     /// Node 1's HTTP port.
     pub http: u16,
@@ -73,6 +74,8 @@ fn reserve(range: Range<u16>, width: u16) -> anyhow::Result<u16> {
         (base..base + width).all(is_free).then_some((base, lock))
     });
     let (base, lock) = reserved.with_context(|| format!("no free ports in {range:?}"))?;
+
+    // Leak the socket, so that the reservation lasts until the process exits.
     std::mem::forget(lock);
     Ok(base)
 }

@@ -11,7 +11,7 @@ pub use rustix::process::Signal;
 use rustix::process::{Pid, kill_process};
 
 /// Timeout for a killed process to be gone.
-const GONE: Duration = Duration::from_secs(10);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Lines of each log that a failed test prints.
 const TAIL_LINES: usize = 40;
 
@@ -20,37 +20,38 @@ const TAIL_LINES: usize = 40;
 pub struct Process {
     /// Process id.
     pub pid: u32,
-    /// File name of its program; that of a registry is `axolotl-registry`, however it was started, and that of a gateway
-    /// `axolotl-gateway`.
+    /// File name of its program; that of a registry is `axolotl-registry`, however it was started,
+    /// and that of a gateway `axolotl-gateway`.
     pub program: String,
     /// Its environment.
     pub environment: Vec<(String, String)>,
 }
 
 impl Process {
-    /// The value of a variable of its environment.
+    /// Returns the value of a variable of its environment.
     pub fn variable(&self, name: &str) -> Option<&str> {
-        let mut variables = self.environment.iter();
-        variables.find_map(|(known, value)| (known == name).then_some(value.as_str()))
+        self.environment
+            .iter()
+            .find_map(|(known, value)| (known == name).then_some(value.as_str()))
     }
 }
 
-/// The living processes whose environment names `marker`: all that belongs to a cluster, whoever
-/// started it. Zombies do not count.
+/// Returns the live processes whose environment contains `marker`. These are all processes of a
+/// cluster, no matter what started them. Zombies do not count.
 pub fn naming(marker: &Path) -> Vec<Process> {
     let marker = marker.to_string_lossy();
-    let own = std::process::id();
+    let own_pid = std::process::id();
     let Ok(entries) = fs::read_dir("/proc") else {
         return Vec::new();
     };
     let mut found: Vec<Process> = entries
         .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
-        .filter(|pid| *pid != own && is_alive(*pid))
+        .filter(|pid| *pid != own_pid && is_alive(*pid))
         .filter_map(|pid: u32| {
             let bytes = fs::read(format!("/proc/{pid}/environ")).ok()?;
             let text = String::from_utf8_lossy(&bytes).into_owned();
-            let ours = text.contains(marker.as_ref());
-            ours.then(|| Process {
+            let has_marker = text.contains(marker.as_ref());
+            has_marker.then(|| Process {
                 pid,
                 program: program(pid),
                 environment: text
@@ -70,21 +71,21 @@ fn program(pid: u32) -> String {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
     let mut line = line.split(|byte| *byte == 0);
-    let called = line.next().unwrap_or_default();
-    let is_link = called.ends_with(b"/axolotl-registry");
+    let invoked_as = line.next().unwrap_or_default();
+    let is_link = invoked_as.ends_with(b"/axolotl-registry");
     match line.next() {
         _ if !name.starts_with("axolotl") => name.into_owned(),
         Some(b"registry") => "axolotl-registry".to_owned(),
         Some(b"gateway") => "axolotl-gateway".to_owned(),
         Some(b"supervise") => "axolotl-supervisor".to_owned(),
-        // A command on its way belongs to no chain yet.
+        // A running `up` or `down` command belongs to no chain yet.
         Some(b"up" | b"down") => "command".to_owned(),
         _ if is_link => "axolotl-registry".to_owned(),
         _ => name.into_owned(),
     }
 }
 
-/// Returns a line about memory of a process' status, such as `VmHWM:` (proc_pid_status(5)), bytes.
+/// Returns a memory field of a process's status in bytes, such as `VmHWM:` (proc_pid_status(5)).
 ///
 /// # Errors
 /// When the process is gone.
@@ -115,7 +116,8 @@ pub fn cpu_time(pid: u32) -> anyhow::Result<Duration> {
     ))
 }
 
-/// Whether a process is there and no zombie. Its first thread may be one while others still end, and hold its locks and ports.
+/// Returns whether a process is alive. Its main thread may be a zombie while other threads are
+/// still exiting and hold its locks and ports, which counts as alive.
 pub fn is_alive(pid: u32) -> bool {
     let Ok(stat) = fs::read_to_string(format!("/proc/{pid}/stat")) else {
         return false;
@@ -151,7 +153,7 @@ pub async fn kill(pid: u32) -> anyhow::Result<()> {
 /// # Errors
 /// When it stays.
 pub async fn wait_gone(pid: u32) -> anyhow::Result<()> {
-    crate::wait::until("a process to be gone", GONE, async || {
+    crate::wait::until("a process to be gone", EXIT_TIMEOUT, async || {
         ensure!(!is_alive(pid), "process {pid} is there");
         Ok(())
     })
@@ -166,7 +168,7 @@ pub fn kill_all_naming(marker: &Path) {
         if left.is_empty() {
             return;
         }
-        // The registry first: it would replace what is killed before it.
+        // Kill the registry first, or it would replace the killed nodes.
         let (first, rest): (Vec<_>, Vec<_>) = left
             .into_iter()
             .partition(|process| process.program == "axolotl-registry");
@@ -181,7 +183,7 @@ pub fn kill_all_naming(marker: &Path) {
     }
 }
 
-/// The log files under a directory.
+/// Returns the log files under a directory.
 pub fn logs_under(directory: &Path) -> Vec<PathBuf> {
     let mut logs = Vec::new();
     let mut directories = vec![directory.to_owned()];
@@ -202,14 +204,15 @@ pub fn logs_under(directory: &Path) -> Vec<PathBuf> {
     logs
 }
 
-/// Whether this is a log for people; the segments of the record logs have numbers for names.
+/// Returns whether this is a log for people; the segments of the record logs have numbers for
+/// names.
 fn is_text_log(path: &Path) -> bool {
     let name = path.file_stem().unwrap_or_default().to_string_lossy();
     let is_log = path.extension().is_some_and(|extension| extension == "log");
     is_log && !name.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-/// The end of each log file under a directory, as text.
+/// Returns the end of each log file under a directory, as text.
 pub fn log_tails(directory: &Path) -> String {
     let mut text = String::new();
     for path in logs_under(directory) {

@@ -11,7 +11,7 @@ use rustix::fs::{FlockOperation, flock};
 pub struct Options {
     /// Nodes in the genesis.
     pub nodes: usize,
-    /// Further variables of the registry's environment.
+    /// Extra variables of the registry's environment.
     pub registry_env: Vec<(String, String)>,
 }
 
@@ -35,11 +35,11 @@ pub struct HandNode {
     pub http: u16,
     /// Its JSON-RPC port.
     pub rpc: u16,
-    /// Further variables of its environment.
+    /// Extra variables of its environment.
     pub env: Vec<(String, String)>,
 }
 
-/// Node by node: state and height.
+/// Formats the state and height of each node.
 pub(crate) fn states(status: &StatusResponse) -> String {
     let nodes: Vec<String> = status
         .nodes

@@ -2,7 +2,8 @@
 
 use crate::soak;
 
-/// A node is then unhealthy after 5 s of silence. With less, a busy machine would cause false alarms.
+/// A node is then unhealthy after 5 s of silence. With less, a busy machine would cause false
+/// alarms.
 const DIVISOR: u32 = 3;
 
 /// The timers of a cluster's failure detection and recovery. Round timeouts are never scaled.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Returns the middle of these times; sorts them. There must be one.
+/// Sorts `times`, which must not be empty, and returns the median.
 pub fn median(times: &mut [Duration]) -> Duration {
     times.sort_unstable();
     times[times.len() / 2]
@@ -13,19 +13,19 @@ pub fn median(times: &mut [Duration]) -> Duration {
 pub struct Latencies(Vec<Duration>);
 
 impl Latencies {
-    /// Sorts times, of which there must be one.
+    /// Sorts `times`, which must not be empty.
     pub fn of(mut times: Vec<Duration>) -> Self {
         times.sort_unstable();
         Self(times)
     }
 
-    /// Returns the time that so many of a hundred did not exceed.
+    /// Returns the latency that `percent` percent of the samples did not exceed.
     pub fn percentile(&self, percent: usize) -> Duration {
-        let place = (self.0.len() * percent).div_ceil(100).max(1) - 1;
-        self.0[place]
+        let index = (self.0.len() * percent).div_ceil(100).max(1) - 1;
+        self.0[index]
     }
 
-    /// Returns how many there are.
+    /// Returns the number of samples.
     pub fn count(&self) -> usize {
         self.0.len()
     }

@@ -4,26 +4,28 @@ use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
 
-/// How often a condition is looked at, at first.
+/// The initial interval between polls of a condition.
 pub const POLL: Duration = Duration::from_millis(20);
-/// The same in a long wait.
+/// The longest interval between polls, reached in a long wait.
 const SLOW_POLL: Duration = Duration::from_millis(200);
 
-/// Returns the pause between polls after waiting this long. Most waits are for a timer, and polling them at the first rate
-/// takes CPU from the clusters beside it. A soak run measures, so it does not back off.
+/// Returns the pause between polls after waiting this long. Most waits are for a timer, and polling
+/// them at the first rate takes CPU from the clusters beside it. A soak run measures, so it does
+/// not back off.
 pub fn backoff(waited: Duration) -> Duration {
-    match crate::soak() {
-        true => POLL,
-        false => (waited / 16).clamp(POLL, SLOW_POLL),
+    if crate::soak() {
+        POLL
+    } else {
+        (waited / 16).clamp(POLL, SLOW_POLL)
     }
 }
 
-/// Looks at `condition` until it gives a value, for `deadline` at most.
+/// Polls `condition` until it returns a value, for `deadline` at most.
 ///
-/// `condition` fails as long as it does not hold, with what it saw.
+/// While it does not hold, `condition` returns an error that describes what it saw.
 ///
 /// # Errors
-/// After the deadline, with what was waited for and what was seen last.
+/// When the deadline passes, with what was waited for and what was seen last.
 pub async fn until<T, F>(
     what: &str,
     deadline: Duration,
@@ -35,7 +37,7 @@ where
     poll(what, deadline, backoff, condition).await
 }
 
-/// [`until`] with an interval of its own, for what is measured finely.
+/// Works like [`until`] with a fixed polling interval, for precise measurements.
 ///
 /// # Errors
 /// As [`until`].
@@ -60,21 +62,22 @@ async fn poll<T, F>(
 where
     F: Future<Output = anyhow::Result<T>>,
 {
-    let begun = Instant::now();
-    let end = begun + deadline;
-    let mut seen = "nothing yet".to_owned();
+    let started_at = Instant::now();
+    let end = started_at + deadline;
+    let mut last_seen = "nothing yet".to_owned();
     loop {
-        let left = end.saturating_duration_since(Instant::now());
-        match tokio::time::timeout(left, condition()).await {
+        let remaining = end.saturating_duration_since(Instant::now());
+        match tokio::time::timeout(remaining, condition()).await {
             Ok(Ok(value)) => return Ok(value),
-            Ok(Err(error)) => seen = format!("{error:#}"),
+            Ok(Err(error)) => last_seen = format!("{error:#}"),
             Err(_) => {}
         }
         if Instant::now() >= end {
-            return Err(anyhow!("waited {deadline:?} for {what}; last seen: {seen}"));
+            return Err(anyhow!(
+                "waited {deadline:?} for {what}; last seen: {last_seen}"
+            ));
         }
-        // The pause of the poll.
-        tokio::time::sleep(pause(begun.elapsed())).await;
+        tokio::time::sleep(pause(started_at.elapsed())).await;
     }
 }
 

@@ -9,24 +9,32 @@ use super::{Cluster, START, hand_env};
 use crate::{HandNode, docker, processes, wait};
 
 /// The user of the image.
-const USER: &str = "65532:65532";
-/// The limits of `docker-compose.registry.yml`. The network is the machine's, so that the node meets the cluster on loopback.
-const RUN: &str = "run --rm --network host --read-only --cap-drop ALL --security-opt no-new-privileges \
+const IMAGE_USER: &str = "65532:65532";
+/// The limits of `docker-compose.registry.yml`. The network is the machine's, so that the node
+/// meets the cluster on loopback.
+const RUN_ARGUMENTS: &str = "run --rm --network host --read-only --cap-drop ALL --security-opt no-new-privileges \
                    --pids-limit 256 --memory 512m --memory-swap 512m --env BIND_ADDR=127.0.0.1";
-/// Shorter than a node's start. Each poll reads all of `/proc`, which takes CPU time from the engine.
-const POLL: Duration = Duration::from_millis(20);
+/// Shorter than a node's start. Each poll reads all of `/proc`, which takes CPU time from the
+/// engine.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Cluster {
-    /// As [`Self::start_hand`], in a container of the node's image. Its directory and its genesis are mounted at their paths.
-    /// Returns the id of its process, or of another one that is gone if the node has ended at once.
+    /// Starts a node in a container, with its directory and genesis mounted at their host paths.
+    /// Returns the node's process id, or the id of the exited Docker client if the node ended at
+    /// once.
     ///
     /// # Errors
     /// When there is no engine, or this user is not root.
     pub async fn start_in_container(&mut self, node: &HandNode) -> anyhow::Result<u32> {
         docker::images().await?;
-        docker::run(Command::new("chown").args(["-R", USER]).arg(&node.data)).await?;
+        docker::run(
+            Command::new("chown")
+                .args(["-R", IMAGE_USER])
+                .arg(&node.data),
+        )
+        .await?;
         let (env, label) = hand_env(node);
-        let mut arguments: Vec<String> = RUN.split(' ').map(str::to_owned).collect();
+        let mut arguments: Vec<String> = RUN_ARGUMENTS.split(' ').map(str::to_owned).collect();
         for (name, value) in env {
             match name.as_str() {
                 "DATA_DIR" => arguments.push(format!("--volume={value}:{value}")),
@@ -40,15 +48,19 @@ impl Cluster {
         }
         arguments.push(docker::node_image());
         let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-        let env = ["PATH", "DOCKER_HOST"].into_iter();
-        let env = env.filter_map(|name| Some((name.to_owned(), std::env::var(name).ok()?)));
-        let (env, log) = (env.collect::<Vec<_>>(), format!("{label}.log"));
+
+        let env: Vec<_> = ["PATH", "DOCKER_HOST"]
+            .into_iter()
+            .filter_map(|name| Some((name.to_owned(), std::env::var(name).ok()?)))
+            .collect();
+        let log = format!("{label}.log");
         let child = self.spawn(Path::new("docker"), &arguments, &env, &log)?;
-        let client = child.id().context("docker ended at once")?;
-        self.hands.push(child);
-        wait::until_polling("a container", START, POLL, async || {
+        let docker_client_pid = child.id().context("docker ended at once")?;
+        self.own_children.push(child);
+
+        wait::until_polling("a container", START, POLL_INTERVAL, async || {
             let pid = self.node_processes().remove(&label).map(|node| node.pid);
-            let ended = || (!processes::is_alive(client)).then_some(client);
+            let ended = || (!processes::is_alive(docker_client_pid)).then_some(docker_client_pid);
             pid.or_else(ended).context("it has no process yet")
         })
         .await

@@ -1,4 +1,4 @@
-//! The nodes of a cluster: who they are, and what is done to them.
+//! Looks up the nodes of a cluster, and injects faults into them.
 
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -17,32 +17,33 @@ use crate::{
 };
 
 impl Cluster {
-    fn known(&self) -> anyhow::Result<&StatusResponse> {
-        let known = self.known.as_ref();
-        known.context("the registry's status was not read yet")
+    fn last_status(&self) -> anyhow::Result<&StatusResponse> {
+        self.last_status
+            .as_ref()
+            .context("the registry's status was not read yet")
     }
 
-    /// Labels of all nodes that the registry knew when it was asked last, by number.
+    /// Returns the labels of all nodes that the registry knew when it was asked last, by number.
     ///
     /// # Errors
     /// When it was not asked yet.
     pub fn labels(&self) -> anyhow::Result<Vec<String>> {
-        let mut nodes: Vec<_> = self.known()?.nodes.keys().collect();
+        let mut nodes: Vec<_> = self.last_status()?.nodes.keys().collect();
         nodes.sort_by_key(|id| id.number());
         Ok(nodes.iter().map(ToString::to_string).collect())
     }
 
-    /// What the registry said last about a node.
+    /// Returns what the registry said last about a node.
     ///
     /// # Errors
     /// When it does not know the node.
     pub fn node(&self, label: &str) -> anyhow::Result<&NodeStatus> {
-        let nodes = &self.known()?.nodes;
+        let nodes = &self.last_status()?.nodes;
         let node = nodes.values().find(|node| node.id.as_str() == label);
         node.with_context(|| format!("the registry knows no {label}"))
     }
 
-    /// A JSON-RPC client of a node.
+    /// Returns a JSON-RPC client of a node.
     ///
     /// # Errors
     /// When the registry does not know the node.
@@ -52,7 +53,7 @@ impl Cluster {
         JsonRpc::new(url, CALL)
     }
 
-    /// JSON-RPC clients of all nodes, by number.
+    /// Returns JSON-RPC clients of all nodes, by number.
     ///
     /// # Errors
     /// When the registry was not asked yet.
@@ -60,7 +61,7 @@ impl Cluster {
         self.labels()?.iter().map(|label| self.rpc(label)).collect()
     }
 
-    /// Labels of the validators of the epoch in force, in list order.
+    /// Returns the labels of the validators of the epoch in force, in list order.
     ///
     /// # Errors
     /// When the registry does not answer, or there is no epoch yet.
@@ -68,7 +69,7 @@ impl Cluster {
         membership::validators(self.get::<MembershipResponse>("/membership").await?)
     }
 
-    /// JSON-RPC clients of the validators of the epoch in force, in list order.
+    /// Returns JSON-RPC clients of the validators of the epoch in force, in list order.
     ///
     /// # Errors
     /// As [`Self::validators`].
@@ -78,7 +79,8 @@ impl Cluster {
         labels.iter().map(|label| self.rpc(label)).collect()
     }
 
-    /// Ends the load; everything acknowledged is on every validator, and all hold one chain.
+    /// Stops the load, and checks that every validator has all acknowledged transfers and the same
+    /// chain.
     ///
     /// # Errors
     /// With what is missing.
@@ -94,7 +96,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// What a node says of itself.
+    /// Returns what a node reports about itself.
     ///
     /// # Errors
     /// When it does not answer.
@@ -103,7 +105,7 @@ impl Cluster {
         self.own_status_at(&url).await
     }
 
-    /// What the node at this address says of itself.
+    /// Returns what the node at this address reports about itself.
     ///
     /// # Errors
     /// When it does not answer.
@@ -111,26 +113,27 @@ impl Cluster {
         calls::get(&self.http, url).await
     }
 
-    /// The value of a metric without labels at the node with this HTTP address.
+    /// Returns the value of a metric without labels at the node with this HTTP address.
     ///
     /// # Errors
     /// When it does not answer, or has no such metric.
     pub async fn metric_at(&self, url: &str, name: &str) -> anyhow::Result<u64> {
         let answer = self.http.get(format!("{url}/metrics")).send().await?;
         let text = answer.error_for_status()?.text().await?;
-        let mut lines = text.lines();
-        let value = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+        let value = text
+            .lines()
+            .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
         Ok(value
             .with_context(|| format!("no {name} in {text}"))?
             .parse()?)
     }
 
-    /// Label of the node that built the head block, from what a node says.
+    /// Returns the label of the node that built the head block, from what a node says.
     ///
     /// # Errors
     /// When no node answers.
     pub async fn leader(&self) -> anyhow::Result<String> {
-        let mut last = anyhow!("there are no nodes");
+        let mut last_error = anyhow!("there are no nodes");
         for client in self.rpcs()? {
             match tokio::try_join!(client.latest_block(), client.origin()) {
                 Ok((block, origin)) => {
@@ -138,25 +141,25 @@ impl Cluster {
                         .context("only the genesis is there")?;
                     return self.label_of(&key);
                 }
-                Err(error) => last = error.into(),
+                Err(error) => last_error = error.into(),
             }
         }
-        Err(last)
+        Err(last_error)
     }
 
-    /// Label of the node with this key.
+    /// Returns the label of the node with this key.
     ///
     /// # Errors
     /// When there is none.
     pub fn label_of(&self, key: &PublicKey) -> anyhow::Result<String> {
         let peer_id = key.peer_id();
-        let nodes = &self.known()?.nodes;
+        let nodes = &self.last_status()?.nodes;
         let node = nodes.values().find(|node| node.peer_id == peer_id);
         node.map(|node| node.id.to_string())
             .with_context(|| format!("no node has the key {key}"))
     }
 
-    /// Key of a node.
+    /// Returns the key of a node.
     ///
     /// # Errors
     /// When there is no such node.
@@ -164,8 +167,8 @@ impl Cluster {
         Ok(PublicKey::from_peer_id(&self.node(label)?.peer_id)?)
     }
 
-    /// The node with this key votes in this start of its data directory or a later one: by its own report in a
-    /// heartbeat that the registry took.
+    /// Checks that the node with this key votes, according to a heartbeat that the registry
+    /// accepted. Its incarnation (the start count of its data directory) must be at least `start`.
     ///
     /// # Errors
     /// While it does not.
@@ -203,15 +206,16 @@ impl Cluster {
         .await
     }
 
-    /// All living processes of the cluster.
+    /// Returns all living processes of the cluster.
     pub fn processes(&self) -> Vec<Process> {
         processes::naming(self.home())
     }
 
-    /// The living node processes by label; one without a label by its data directory's name.
+    /// Returns the living node processes by label; one without a label by its data directory's
+    /// name.
     pub fn node_processes(&self) -> BTreeMap<String, Process> {
-        let nodes = self.processes().into_iter();
-        nodes
+        self.processes()
+            .into_iter()
             .filter(|process| process.program == "axolotl")
             .filter_map(|process| {
                 let data = PathBuf::from(process.variable("DATA_DIR")?);
@@ -224,7 +228,8 @@ impl Cluster {
             .collect()
     }
 
-    /// Process id of a node: as the registry said last, or of one that the test started under this label.
+    /// Returns the process id of a node: as the registry said last, or of one that the test started
+    /// under this label.
     ///
     /// # Errors
     /// When there is none.
@@ -269,19 +274,19 @@ impl Cluster {
         processes::signal(self.pid(label)?, Signal::CONT)
     }
 
-    /// Data directory of a node that the registry started.
+    /// Returns the data directory of a node that the registry started.
     pub fn node_data(&self, label: &str) -> PathBuf {
         self.registry_data().join("nodes").join(label).join("data")
     }
 
-    /// Takes a node's volume away for good.
+    /// Deletes a node's data directory.
     ///
     /// # Errors
     /// When it cannot be removed.
     pub fn wipe(&self, label: &str) -> anyhow::Result<()> {
         let directory = self.node_data(label);
         match std::fs::remove_dir_all(&directory) {
-            // The registry was faster.
+            // The registry has already removed the directory.
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
             other => other.with_context(|| format!("removing {}", directory.display())),
         }

@@ -12,10 +12,10 @@ use super::DockerCluster;
 use crate::{Load, checks, events, membership, wait};
 
 /// Timeout for the validators to be as they should.
-const AGAIN: Duration = Duration::from_secs(60);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl DockerCluster {
-    /// Labels of the validators, in list order.
+    /// Returns the labels of the validators, in list order.
     ///
     /// # Errors
     /// When the registry does not answer.
@@ -23,7 +23,7 @@ impl DockerCluster {
         membership::validators(self.membership().await?)
     }
 
-    /// All epochs.
+    /// Returns the registry's records of all epochs.
     ///
     /// # Errors
     /// When the registry does not answer.
@@ -31,7 +31,7 @@ impl DockerCluster {
         self.get("/membership").await
     }
 
-    /// JSON-RPC of the validators.
+    /// Returns JSON-RPC clients of the validators.
     ///
     /// # Errors
     /// When the registry does not answer.
@@ -41,7 +41,7 @@ impl DockerCluster {
         self.rpcs(&labels).await
     }
 
-    /// What a node says of itself.
+    /// Returns what a node reports about itself.
     ///
     /// # Errors
     /// When it does not answer.
@@ -50,8 +50,8 @@ impl DockerCluster {
         Ok(self.http.get(url).send().await?.json().await?)
     }
 
-    /// Waits until the validators are as they should be, and all vote. They may be about to change: see
-    /// [`membership::wait_at_rest`].
+    /// Waits until `holds` accepts the validators' labels, and all validators vote. The set may be
+    /// about to change: see [`membership::wait_at_rest`].
     ///
     /// # Errors
     /// After a minute.
@@ -60,7 +60,7 @@ impl DockerCluster {
         what: &str,
         holds: impl Fn(&[String]) -> bool,
     ) -> anyhow::Result<Vec<String>> {
-        wait::until(what, AGAIN, async || {
+        wait::until(what, SETTLE_TIMEOUT, async || {
             let labels = self.validators().await?;
             let status = self.status().await?;
             let voting = status.nodes.values().filter(|node| node.voting).count();
@@ -80,7 +80,7 @@ impl DockerCluster {
         .await
     }
 
-    /// Waits until a node is as it should be.
+    /// Waits until `holds` accepts a node's status.
     ///
     /// # Errors
     /// After a minute.
@@ -90,9 +90,8 @@ impl DockerCluster {
         what: &str,
         holds: impl Fn(&NodeStatus) -> bool,
     ) -> anyhow::Result<()> {
-        self.wait(&format!("{label} {what}"), AGAIN, |status| {
-            let mut nodes = status.nodes.values();
-            let node = nodes.find(|node| node.id.as_str() == label);
+        self.wait(&format!("{label} {what}"), SETTLE_TIMEOUT, |status| {
+            let node = status.nodes.values().find(|node| node.id.as_str() == label);
             let node = node.with_context(|| format!("there is no {label}"))?;
             ensure!(holds(node), "{node:?}");
             Ok(())
@@ -125,7 +124,7 @@ impl DockerCluster {
             .map(drop)
     }
 
-    /// All events of the registry.
+    /// Returns all events of the registry.
     ///
     /// # Errors
     /// When it does not answer.
@@ -133,7 +132,7 @@ impl DockerCluster {
         events::read(&self.http, &self.registry_url()).await
     }
 
-    /// Its events of one kind.
+    /// Returns the registry's events of one kind.
     ///
     /// # Errors
     /// When it does not answer.
@@ -143,7 +142,7 @@ impl DockerCluster {
         Ok(events)
     }
 
-    /// Transfers of so many senders, handed to all validators.
+    /// Starts a load of `senders` accounts that send transfers to all validators.
     ///
     /// # Errors
     /// When none answers.
@@ -151,7 +150,7 @@ impl DockerCluster {
         Load::start(&self.voters().await?, senders).await
     }
 
-    /// From now on transfers are handed to the present validators.
+    /// Redirects the load to the current validators.
     ///
     /// # Errors
     /// When the registry does not answer.
@@ -160,7 +159,8 @@ impl DockerCluster {
         Ok(())
     }
 
-    /// Ends the load; everything acknowledged is on every validator, and all hold one chain.
+    /// Stops the load, and checks that every validator has all acknowledged transfers and the same
+    /// chain.
     ///
     /// # Errors
     /// With what is missing.

@@ -1,4 +1,5 @@
-//! What is done to containers from outside: crashes, volumes that are lost or wiped, networks that are cut.
+//! What is done to containers from outside: crashes, volumes that are lost or wiped, networks that
+//! are cut.
 
 use std::{
     io::ErrorKind,
@@ -13,16 +14,18 @@ use axolotl_storage::{DataDir, data_dir::VolumeIdentity};
 use tempfile::TempDir;
 use tokio::process::Command;
 
-use super::{COMMAND, DockerCluster, docker, run};
+use super::{COMMAND_TIMEOUT, DockerCluster, docker, run};
 use crate::{checks, wait};
 
 /// The volume of a node's data.
-const DATA: &str = r#"{{range .Mounts}}{{if eq .Destination "/data"}}{{.Name}}{{end}}{{end}}"#;
+const DATA_VOLUME_TEMPLATE: &str =
+    r#"{{range .Mounts}}{{if eq .Destination "/data"}}{{.Name}}{{end}}{{end}}"#;
 /// The address of a container, and of the host as the container sees it.
-const ADDRESSES: &str = "{{range .NetworkSettings.Networks}}{{.IPAddress}} {{.Gateway}}{{end}}";
+const ADDRESSES_TEMPLATE: &str =
+    "{{range .NetworkSettings.Networks}}{{.IPAddress}} {{.Gateway}}{{end}}";
 
 /// Most addresses that are taken to move one container.
-const PLACEHOLDERS: usize = 4;
+const MAX_PLACEHOLDERS: usize = 4;
 
 /// A container that does nothing but hold an address of a cluster's network.
 pub struct Placeholder(String);
@@ -61,13 +64,17 @@ impl DockerCluster {
         run(Command::new("kill").args(["-9", &pid])).await.map(drop)
     }
 
-    /// Pauses a container. With cgroup v1, runc gives up and thaws it if its threads are slow to freeze.
+    /// Pauses a container. With cgroup v1, runc gives up and thaws it if its threads are slow to
+    /// freeze.
     ///
     /// # Errors
     /// When it is not paused within a minute.
     pub async fn pause(&self, name: &str) -> anyhow::Result<()> {
         let what = format!("{name} to be paused");
-        wait::until(&what, COMMAND, async || self.do_to(&["pause"], name).await).await
+        wait::until(&what, COMMAND_TIMEOUT, async || {
+            self.do_to(&["pause"], name).await
+        })
+        .await
     }
 
     async fn pid(&self, name: &str) -> anyhow::Result<String> {
@@ -85,7 +92,7 @@ impl DockerCluster {
         self.network("disconnect", name).await
     }
 
-    /// Puts it back.
+    /// Reconnects a container to the network.
     ///
     /// # Errors
     /// As [`run`].
@@ -93,29 +100,30 @@ impl DockerCluster {
         self.network("connect", name).await
     }
 
-    /// Takes a container off the network and puts it back with another address. Addresses stay taken for as
-    /// long as what is returned lives.
+    /// Takes a container off the network and puts it back with another address. Addresses stay
+    /// taken for as long as what is returned lives.
     ///
     /// # Errors
     /// As [`run`], or when the engine gives it the same address again and again.
     pub async fn move_elsewhere(&self, name: &str) -> anyhow::Result<Vec<Placeholder>> {
         let (before, _) = self.addresses(name).await?;
-        let mut taken = Vec::new();
-        while taken.len() < PLACEHOLDERS {
+        let mut placeholders = Vec::new();
+        while placeholders.len() < MAX_PLACEHOLDERS {
             self.disconnect(name).await?;
             // The next container may be given the address that became free.
-            taken.push(Placeholder::start(&self.prefix, taken.len()).await?);
+            placeholders.push(Placeholder::start(&self.prefix, placeholders.len()).await?);
             self.reconnect(name).await?;
             let (after, _) = self.addresses(name).await?;
             if before != after {
                 println!("{name} moved from {before} to {after}");
-                return Ok(taken);
+                return Ok(placeholders);
             }
         }
         anyhow::bail!("{name} has {before} again and again")
     }
 
-    /// From now on a container exchanges no packets with `others`; everything else passes, such as the registry.
+    /// Drops all packets between a container and `others`. Other traffic, such as the registry's,
+    /// still passes.
     ///
     /// # Errors
     /// When it does not run, or this user is not root.
@@ -123,29 +131,32 @@ impl DockerCluster {
         let mut rules = Vec::new();
         for other in others {
             let (address, _) = self.addresses(other).await?;
-            for (chain, side) in [("INPUT", "-s"), ("OUTPUT", "-d")] {
-                rules.push(format!("iptables -w -A {chain} {side} {address} -j DROP"));
+            for (chain, address_flag) in [("INPUT", "-s"), ("OUTPUT", "-d")] {
+                rules.push(format!(
+                    "iptables -w -A {chain} {address_flag} {address} -j DROP"
+                ));
             }
         }
         self.in_network_of(name, &rules.join(" && ")).await
     }
 
     async fn network(&self, verb: &str, name: &str) -> anyhow::Result<()> {
-        let (network, container) = (format!("{}net", self.prefix), self.container(name));
+        let network = format!("{}net", self.prefix);
+        let container = self.container(name);
         docker(&["network", verb, &network, &container])
             .await
             .map(drop)
     }
 
-    /// Address of a container, and of the host as it sees it.
+    /// Returns the address of a container, and of the host as it sees it.
     async fn addresses(&self, name: &str) -> anyhow::Result<(String, String)> {
-        let text = docker(&["inspect", "-f", ADDRESSES, &self.container(name)]).await?;
+        let text = docker(&["inspect", "-f", ADDRESSES_TEMPLATE, &self.container(name)]).await?;
         let (own, host) = text.split_once(' ').context("it has no address")?;
         Ok((own.to_owned(), host.to_owned()))
     }
 
-    /// Where a port of a container is reached without the engine's proxy, which reads ahead and hides the end
-    /// of a connection.
+    /// Returns where a port of a container is reached without the engine's proxy, which reads ahead
+    /// and hides the end of a connection.
     ///
     /// # Errors
     /// When it does not run.
@@ -157,7 +168,7 @@ impl DockerCluster {
         Ok(SocketAddr::new(address, port))
     }
 
-    /// The address of a node's own HTTP, which is not published.
+    /// Returns the address of a node's own HTTP, which is not published.
     ///
     /// # Errors
     /// When it does not run.
@@ -165,9 +176,8 @@ impl DockerCluster {
         Ok(format!("http://{}", self.socket(name, 8080).await?))
     }
 
-    /// From now on a container exchanges packets with `others` and with this machine only. What is for
-    /// anybody else, or from there, is lost silently, as with a cut cable; also of connections
-    /// that are open.
+    /// Lets a container exchange packets only with `others` and the host. All other packets are
+    /// dropped silently, as with a cut cable, even on open connections.
     ///
     /// # Errors
     /// When it does not run, or this user is not root.
@@ -178,14 +188,19 @@ impl DockerCluster {
             allowed.push(self.addresses(other).await?.0);
         }
         let mut rules = Vec::new();
-        for (chain, way, side) in [("INPUT", "-i", "-s"), ("OUTPUT", "-o", "-d")] {
+        for (chain, interface_flag, address_flag) in [("INPUT", "-i", "-s"), ("OUTPUT", "-o", "-d")]
+        {
             // The engine's name server answers inside of the container.
-            rules.push(format!("iptables -w -A {chain} {way} lo -j ACCEPT"));
+            rules.push(format!(
+                "iptables -w -A {chain} {interface_flag} lo -j ACCEPT"
+            ));
             for address in &allowed {
-                rules.push(format!("iptables -w -A {chain} {side} {address} -j ACCEPT"));
+                rules.push(format!(
+                    "iptables -w -A {chain} {address_flag} {address} -j ACCEPT"
+                ));
             }
         }
-        // Last, so that nothing is cut before all is.
+        // Add the DROP rules last, so that allowed traffic is never interrupted.
         rules.extend(["INPUT", "OUTPUT"].map(|chain| format!("iptables -w -A {chain} -j DROP")));
         self.in_network_of(name, &rules.join(" && ")).await
     }
@@ -201,8 +216,8 @@ impl DockerCluster {
 
     /// Runs a script of this machine in the network of a container.
     async fn in_network_of(&self, name: &str, script: &str) -> anyhow::Result<()> {
-        let space = format!("--net=/proc/{}/ns/net", self.pid(name).await?);
-        let words = [&*space, "sh", "-c", script];
+        let namespace_option = format!("--net=/proc/{}/ns/net", self.pid(name).await?);
+        let words = [&*namespace_option, "sh", "-c", script];
         run(Command::new("nsenter").args(words)).await.map(drop)
     }
 
@@ -221,7 +236,7 @@ impl DockerCluster {
             docker(&[verb, &things].concat()).await
         };
         remove(&["rm", "-f"], &containers).await?;
-        // With -f: the registry removes what it made itself, and may be faster.
+        // Use -f, because the registry may already have removed the volumes that it created.
         remove(&["volume", "rm", "-f"], &volumes).await?;
         let left = self.volumes().await?;
         ensure!(
@@ -231,12 +246,13 @@ impl DockerCluster {
         Ok(())
     }
 
-    /// Name of the volume of a node's data.
+    /// Returns the name of the volume of a node's data.
     ///
     /// # Errors
     /// When the node has no container.
     pub async fn volume(&self, name: &str) -> anyhow::Result<String> {
-        let volume = docker(&["inspect", "-f", DATA, &self.container(name)]).await?;
+        let volume =
+            docker(&["inspect", "-f", DATA_VOLUME_TEMPLATE, &self.container(name)]).await?;
         ensure!(!volume.is_empty(), "{name} has no volume");
         Ok(volume)
     }
@@ -248,43 +264,47 @@ impl DockerCluster {
     pub async fn wipe(&self, name: &str, but_for: &[&str]) -> anyhow::Result<()> {
         let pid = self.pid(name).await;
         ensure!(pid.is_err(), "{name} runs");
-        let directory = place_of(&self.volume(name).await?).await?;
+        let directory = mount_point_of(&self.volume(name).await?).await?;
         let entries = std::fs::read_dir(&directory).with_context(|| not_root(&directory))?;
         for entry in entries {
             let path = entry?.path();
-            let kept = path
+            let is_kept = path
                 .file_name()
                 .is_some_and(|name| but_for.iter().any(|kept| name == *kept));
-            match (kept, path.is_dir()) {
-                (true, _) => {}
-                (false, true) => std::fs::remove_dir_all(path)?,
-                (false, false) => std::fs::remove_file(path)?,
+            if is_kept {
+                continue;
+            }
+
+            if path.is_dir() {
+                std::fs::remove_dir_all(path)?;
+            } else {
+                std::fs::remove_file(path)?;
             }
         }
         Ok(())
     }
 
-    /// Who a stopped node is, by its volume.
+    /// Reads the identity of a stopped node from its volume.
     ///
     /// # Errors
     /// When this user is not root.
     pub async fn identity(&self, name: &str) -> anyhow::Result<VolumeIdentity> {
-        let place = place_of(&self.volume(name).await?).await?;
-        DataDir::identity(&place).with_context(|| not_root(&place))
+        let mount_point = mount_point_of(&self.volume(name).await?).await?;
+        DataDir::identity(&mount_point).with_context(|| not_root(&mount_point))
     }
 
-    /// The votes of an epoch that a stopped node signed, by its own consensus log.
+    /// Returns the votes of an epoch that a stopped node signed, by its own consensus log.
     ///
     /// # Errors
     /// When this user is not root.
     pub async fn own_votes(&self, name: &str, epoch: Epoch) -> anyhow::Result<Vec<Vote>> {
-        let place = place_of(&self.volume(name).await?).await?;
-        checks::votes_of(&place, self.identity(name).await?.public_key, epoch)
+        let mount_point = mount_point_of(&self.volume(name).await?).await?;
+        checks::votes_of(&mount_point, self.identity(name).await?.public_key, epoch)
     }
 
-    /// Stops everything for good and gives copies of the consensus logs of all volumes that are left,
-    /// each in a directory of the volume's name. No validator signed two different things in one place, by
-    /// all that they hold.
+    /// Stops all containers, and returns copies of the consensus logs of the remaining volumes,
+    /// each in a directory named after its volume. Also checks that the logs hold no conflicting
+    /// signatures.
     ///
     /// # Errors
     /// With the two signatures, or when this user is not root.
@@ -294,9 +314,10 @@ impl DockerCluster {
         let running: Vec<String> = running.iter().map(|name| self.container(name)).collect();
         let names: Vec<&str> = running.iter().map(String::as_str).collect();
         docker(&[&["stop"], &names[..]].concat()).await?;
+
         let copies = tempfile::Builder::new().prefix("axolotl-test-").tempdir()?;
         for volume in self.volumes().await? {
-            let log = place_of(&volume).await?.join("consensus");
+            let log = mount_point_of(&volume).await?.join("consensus");
             match log.try_exists() {
                 Ok(true) => copy_files(&log, &copies.path().join(&volume).join("consensus"))?,
                 Ok(false) => {}
@@ -308,10 +329,10 @@ impl DockerCluster {
     }
 }
 
-/// Where the engine keeps a volume.
-async fn place_of(volume: &str) -> anyhow::Result<PathBuf> {
-    let place = docker(&["volume", "inspect", "-f", "{{.Mountpoint}}", volume]).await?;
-    Ok(PathBuf::from(place))
+/// Returns where the engine keeps a volume.
+async fn mount_point_of(volume: &str) -> anyhow::Result<PathBuf> {
+    let mount_point = docker(&["volume", "inspect", "-f", "{{.Mountpoint}}", volume]).await?;
+    Ok(PathBuf::from(mount_point))
 }
 
 fn not_root(path: &Path) -> String {

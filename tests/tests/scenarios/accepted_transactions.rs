@@ -62,7 +62,7 @@ enum End {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_nonce_ahead_outlives_the_end_of_all_nodes() -> anyhow::Result<()> {
+async fn a_transaction_with_a_future_nonce_survives_a_restart_of_all_nodes() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(4).await?;
     let chain_id = cluster.rpcs()?[0].chain_id().await?;
     let mut nonce = 0;

@@ -227,7 +227,7 @@ async fn an_idle_chain_makes_an_empty_block_every_five_seconds() -> anyhow::Resu
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_validator_is_a_chain_too() -> anyhow::Result<()> {
+async fn a_single_validator_runs_a_chain() -> anyhow::Result<()> {
     let cluster = Cluster::start(1).await?;
     let client = cluster.rpc("node1")?;
     load::transact(&client, 0, START).await?;
@@ -335,7 +335,7 @@ async fn health_and_status_answer_for_people_and_probes() -> anyhow::Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_node_keeps_its_secrets_to_itself() -> anyhow::Result<()> {
+async fn every_node_keeps_its_secrets_private() -> anyhow::Result<()> {
     use std::os::unix::fs::PermissionsExt;
     let cluster = Cluster::start(4).await?;
     let mut directories = vec![cluster.home().to_owned()];

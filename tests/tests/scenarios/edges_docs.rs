@@ -158,7 +158,7 @@ fn the_tables_of_settings_are_those_of_the_programs() -> anyhow::Result<()> {
 }
 
 #[test]
-fn help_texts_are_understood() {
+fn help_texts_are_parsed_into_flags() {
     let help = "Run it\n\nUsage: x [OPTIONS]\n\nOptions:\n      --port <PORT>\n          Port, where \
                 free [default: 1] or\n          not [env: PORT=]\n  -h, --help\n          Print help\n\n\
                 Examples:\n  x --port 1\n";

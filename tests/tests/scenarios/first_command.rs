@@ -124,7 +124,7 @@ fn compose_and_the_socket_follow_the_installation() -> anyhow::Result<()> {
 }
 
 #[test]
-fn an_unfit_docker_is_explained_and_processes_are_used() -> anyhow::Result<()> {
+fn an_unusable_docker_is_explained_and_processes_are_used() -> anyhow::Result<()> {
     let cases: [(Variables, &str); 4] = [
         (
             &[NO_PLUGIN, ("MOCK_COMPOSE", "none")],

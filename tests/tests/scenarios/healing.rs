@@ -131,7 +131,7 @@ async fn each_validator_in_turn_is_stopped_and_replaced() -> anyhow::Result<()> 
 
 /// A node with the join token alone is there before the registry's own replacement, and gets no seat.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stranger_votes_only_once_it_is_approved() -> anyhow::Result<()> {
+async fn an_unknown_node_votes_only_once_it_is_approved() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(4).await?;
     let stranger = cluster.hand("stranger")?;
     cluster.start_hand(&stranger)?;
@@ -189,7 +189,7 @@ async fn silence_a_validator() -> anyhow::Result<Duration> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_silent_validator_is_replaced_and_comes_back_as_no_validator() -> anyhow::Result<()> {
+async fn a_silent_validator_is_replaced_and_returns_without_a_seat() -> anyhow::Result<()> {
     silence_a_validator().await.map(drop)
 }
 
@@ -225,7 +225,8 @@ async fn crash_three_times(deadline: Duration) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_crashed_validator_votes_again_and_one_that_loops_is_replaced() -> anyhow::Result<()> {
+async fn a_crashed_validator_votes_again_and_one_in_a_crash_loop_is_replaced() -> anyhow::Result<()>
+{
     crash_three_times(AGAIN).await
 }
 
@@ -301,7 +302,7 @@ async fn a_registry_killed_during_a_replacement_makes_one() -> anyhow::Result<()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_program_that_cannot_run_is_started_seldom() -> anyhow::Result<()> {
+async fn a_program_that_cannot_run_is_retried_with_back_off() -> anyhow::Result<()> {
     let mut cluster = Cluster::prepare(Options::default())?;
     cluster.start_registry()?;
     cluster.wait_healthy(4, START).await?;

@@ -230,7 +230,7 @@ async fn a_pause_of_the_whole_machine_adds_no_node() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_replacement_of_an_archive_is_an_archive() -> anyhow::Result<()> {
+async fn the_replacement_of_an_archive_node_is_an_archive_node() -> anyhow::Result<()> {
     let mut cluster = Cluster::prepare(Options {
         nodes: 1,
         ..Options::default()

@@ -189,7 +189,7 @@ async fn send_without_ether(python: &Path, node: &JsonRpc) -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_chain_with_fees_is_there_for_development_too() -> anyhow::Result<()> {
+async fn a_chain_with_fees_also_works_for_development() -> anyhow::Result<()> {
     let machine = Machine::prepare()?;
     let (document, client) = machine.up(&["--nodes", "1"]).await?;
     ensure!(
@@ -276,7 +276,7 @@ async fn foreground(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_interrupt_ends_everything_and_a_crash_is_put_right() -> anyhow::Result<()> {
+async fn an_interrupt_stops_everything_and_a_crash_is_recovered_from() -> anyhow::Result<()> {
     let machine = Machine::prepare()?;
     for nodes in ["1", "4"] {
         let begun = Instant::now();

@@ -106,7 +106,7 @@ async fn four_of_seven_gone_for_good() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn silent_ones_come_back_to_a_chain_that_went_on_without_them() -> anyhow::Result<()> {
+async fn silent_validators_return_to_a_chain_that_continued_without_them() -> anyhow::Result<()> {
     let mut cluster = Cluster::start_with(4, Timers::Short).await?;
     let traffic = Load::start(&cluster.rpcs()?, 2).await?;
     traffic.wait_for_more(10, AGAIN).await?;
@@ -321,7 +321,7 @@ mod timed {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn two_of_four_stopped_for_a_while_and_nobody_seals_in_vain() -> anyhow::Result<()> {
+    async fn two_of_four_stopped_for_a_while_cause_no_needless_seal() -> anyhow::Result<()> {
         let mut hands = Hands::start(4).await?;
         let traffic = Load::start(&hands.cluster.rpcs()?, 2).await?;
         traffic.wait_for_more(10, AGAIN).await?;

@@ -11,7 +11,7 @@ fn locks_in_literal(code: &str) -> bool {
 }
 
 #[test]
-fn no_literal_keeps_a_channel_locked() {
+fn no_struct_literal_keeps_a_watch_channel_locked() {
     assert!(locks_in_literal(
         "    syncing: self.status().borrow().syncing,"
     ));

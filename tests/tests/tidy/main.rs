@@ -390,7 +390,7 @@ fn report(rule: &str, faults: &[String]) {
 }
 
 #[test]
-fn each_library_is_used_in_its_place_only() {
+fn each_library_is_used_only_where_it_is_allowed() {
     let mut faults = Vec::new();
     for source in sources() {
         for (library, places) in ONLY_IN {
@@ -491,7 +491,7 @@ fn only_an_inline_test_module_ends_the_purity_check() {
 }
 
 #[test]
-fn modules_of_the_node_look_in_one_direction() {
+fn modules_of_the_node_import_in_one_direction() {
     let mut faults = Vec::new();
     for source in sources() {
         if source.for_tests {
@@ -547,7 +547,7 @@ fn check_layers(root: &str, layers: &[&str]) {
 }
 
 #[test]
-fn every_module_of_the_node_has_its_direction() {
+fn every_module_of_the_node_has_an_import_rule() {
     let mut faults = Vec::new();
     for source in sources() {
         let Some(rest) = source.path.strip_prefix("node/src/") else {
@@ -585,7 +585,7 @@ fn the_listed_pure_modules_and_deciding_types_exist() {
 }
 
 #[test]
-fn the_simulator_decides_nothing() {
+fn the_simulator_copies_no_decision_logic() {
     let mut faults = Vec::new();
     for source in sources() {
         if !source.path.starts_with("node/consensus/tests/") {
@@ -601,7 +601,7 @@ fn the_simulator_decides_nothing() {
 }
 
 #[test]
-fn nothing_is_left_for_later() {
+fn no_marker_of_unfinished_work_remains() {
     // Put together here, so that this file does not find itself.
     let words = [
         concat!("TO", "DO"),
@@ -650,7 +650,7 @@ fn tests_wait_on_conditions() {
 }
 
 #[test]
-fn no_path_of_one_machine_is_written_down() {
+fn no_machine_specific_path_is_committed() {
     let roots = [
         concat!("/ro", "ot/"),
         concat!("/ho", "me/"),
@@ -713,7 +713,7 @@ fn packages_depend_in_one_direction() {
 }
 
 #[test]
-fn every_dependency_has_its_sentence() {
+fn every_dependency_is_documented() {
     let text = fs::read_to_string(repository().join("docs/dependencies.md")).unwrap();
     // A table row for each: | `name` | sentence |
     let described: BTreeMap<&str, &str> = text

@@ -142,25 +142,25 @@ fn ends_with_word(code: &str, name: &str) -> bool {
 }
 
 #[test]
-fn nothing_fails_with_a_sentence() {
+fn no_result_has_a_string_as_its_error() {
     let faults = places(fails_with_text, &SENTENCES);
     report("a Result whose error is a String", &faults);
 }
 
 #[test]
-fn no_variant_is_a_sentence() {
+fn no_variant_holds_only_a_string() {
     let faults = places(is_text_variant, &[]);
     report("a variant that is nothing but a String", &faults);
 }
 
 #[test]
-fn nothing_looks_into_a_sentence() {
+fn no_decision_depends_on_error_text() {
     let faults = places(looks_into_text, &LOOKS);
     report("a decision by the text of an error or a reason", &faults);
 }
 
 #[test]
-fn these_rules_find_what_they_look_for() {
+fn the_string_error_rules_detect_sample_violations() {
     assert!(fails_with_text("fn f() -> Result<(), String> {"));
     assert!(fails_with_text("x: Option<Result<Vec<u8>, String>>,"));
     assert!(!fails_with_text(

@@ -25,7 +25,7 @@ fn measured(label: &str) -> f64 {
 }
 
 #[test]
-fn the_disk_for_a_year_follows_from_the_measured_bytes() {
+fn the_yearly_disk_estimate_follows_from_the_measured_bytes() {
     let (block_bytes, transfer_bytes) = (measured("Empty block,"), measured("Transfer,"));
     let sizing = page("sizing.md");
     let advice =

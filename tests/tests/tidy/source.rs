@@ -235,7 +235,7 @@ pub(crate) fn dependencies_in(package: &str, wanted: impl Fn(&str) -> bool) -> B
 }
 
 #[test]
-fn the_rules_find_what_they_look_for() {
+fn the_source_rules_detect_sample_violations() {
     assert!(uses("use revm::Context;", "revm"));
     assert!(uses("let x = revm::context::Cfg;", "revm"));
     assert!(uses("use bft as core;", "bft"));

@@ -83,7 +83,8 @@ async fn indexers_understand_the_refusal_of_too_many_logs() -> anyhow::Result<()
 
 /// With one validator there is no third node that could stand in for the handover.
 #[tokio::test]
-async fn a_successor_has_the_pool_and_the_reasons_but_not_the_old_state() -> anyhow::Result<()> {
+async fn a_successor_has_the_txpool_and_failure_reasons_but_not_the_old_state() -> anyhow::Result<()>
+{
     const BURST: u64 = 2_000;
     let mut machine = Machine::prepare()?;
     machine.variables.push(("SYNC".into(), "snapshot".into()));

@@ -149,7 +149,7 @@ async fn commands_and_wallets_can_send_right_after_the_floor_has_jumped() -> any
 }
 
 #[tokio::test]
-async fn the_suggested_tip_passes_a_backlog() -> anyhow::Result<()> {
+async fn the_suggested_tip_outbids_a_backlog() -> anyhow::Result<()> {
     const SPAM: u64 = 500;
     let (machine, app) = start("--min-block-interval 200ms").await?;
     let spammer = Application::funded(&app.rpc).await?;

@@ -144,7 +144,7 @@ async fn a_registry_reads_a_pipe_once_and_warns_of_an_edited_template() -> anyho
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_interval_between_blocks_is_no_stall() -> anyhow::Result<()> {
+async fn the_interval_between_blocks_is_not_reported_as_a_stall() -> anyhow::Result<()> {
     let mut machine = Machine::prepare()?;
     let slow = [
         ("MIN_BLOCK_INTERVAL", "6s"),

@@ -128,7 +128,7 @@ async fn a_sender_learns_of_a_refusal_at_once_and_of_a_later_one_at_every_node()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flood_of_refused_senders_leaves_others_their_transfers() -> anyhow::Result<()> {
+async fn a_flood_of_refused_senders_does_not_block_other_transfers() -> anyhow::Result<()> {
     let (shell, gateway) = start(1).await?;
     let flood = join_all((0..16).map(|flooder| {
         let gateway = &gateway;

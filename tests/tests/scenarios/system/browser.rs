@@ -62,7 +62,7 @@ async fn fill_history(gateway: &JsonRpc, nodes: &[JsonRpc]) -> anyhow::Result<u6
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_dashboard_shows_what_happens_and_takes_orders() -> anyhow::Result<()> {
+async fn the_dashboard_shows_what_happens_and_accepts_commands() -> anyhow::Result<()> {
     let environment = python::environment().await?;
     // The registry names the gateway to the page.
     let port = free_port()?;

@@ -134,7 +134,7 @@ async fn python_clients_work_unmodified() -> anyhow::Result<()> {
 
 /// A registry that nobody registers with: what operators may ask of it harms nobody.
 #[tokio::test(flavor = "multi_thread")]
-async fn schemathesis_finds_nothing_in_the_calls_of_operators() -> anyhow::Result<()> {
+async fn schemathesis_finds_no_fault_in_the_operator_api() -> anyhow::Result<()> {
     let environment = python::environment().await?;
     let alone = Options {
         registry_env: vec![("RUNTIME".to_owned(), "none".to_owned())],
@@ -156,7 +156,7 @@ async fn schemathesis_finds_nothing_in_the_calls_of_operators() -> anyhow::Resul
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_gateway_takes_the_tokens_that_pyjwt_issues() -> anyhow::Result<()> {
+async fn a_gateway_accepts_the_tokens_that_pyjwt_issues() -> anyhow::Result<()> {
     let environment = python::environment().await?;
     let cluster = Cluster::start(1).await?;
 

@@ -30,8 +30,8 @@ async fn at_rest(cluster: &DockerCluster) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn stopped_containers_come_back_and_a_lost_store_founds_no_second_chain() -> anyhow::Result<()>
-{
+async fn stopped_containers_come_back_and_a_lost_store_creates_no_second_chain()
+-> anyhow::Result<()> {
     let cluster = DockerCluster::start_with(Timers::Short).await?;
     let traffic = cluster.load(2).await?;
     let operate = async |words: &[&str]| {

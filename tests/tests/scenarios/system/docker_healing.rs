@@ -174,7 +174,8 @@ async fn a_crashed_container_votes_again_and_the_third_time_is_replaced() -> any
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_stopped_as_a_whole_stays_so_and_comes_back_the_same() -> anyhow::Result<()> {
+async fn a_fully_stopped_cluster_stays_stopped_and_returns_with_the_same_validators()
+-> anyhow::Result<()> {
     let cluster = DockerCluster::start().await?;
     let traffic = cluster.load(2).await?;
     traffic.wait_for_more(10, AGAIN).await?;
@@ -215,7 +216,7 @@ async fn what_is_stopped_as_a_whole_stays_so_and_comes_back_the_same() -> anyhow
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_missing_fourth_is_spawned_for_the_genesis() -> anyhow::Result<()> {
+async fn a_missing_fourth_node_is_spawned_for_the_genesis() -> anyhow::Result<()> {
     let timeout = if soak() { "30s" } else { "4s" };
     let cluster = DockerCluster::prepare(&[("GENESIS_TIMEOUT", timeout)]).await?;
     cluster.up(&["registry", "node1", "node2", "node3"]).await?;
@@ -228,7 +229,7 @@ async fn a_missing_fourth_is_spawned_for_the_genesis() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_third_test_of_the_readme_goes_as_it_says() -> anyhow::Result<()> {
+async fn the_third_test_of_the_readme_works_as_documented() -> anyhow::Result<()> {
     let cluster = DockerCluster::start().await?;
     let traffic = cluster.load(2).await?;
     for target in [5, 7, 4] {
@@ -250,7 +251,7 @@ async fn the_third_test_of_the_readme_goes_as_it_says() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_registry_without_its_network_does_nothing_and_puts_things_right_later()
+async fn a_registry_without_its_network_does_nothing_and_heals_once_reconnected()
 -> anyhow::Result<()> {
     let cluster = DockerCluster::start().await?;
     let traffic = cluster.load(2).await?;
@@ -279,7 +280,7 @@ async fn a_registry_without_its_network_does_nothing_and_puts_things_right_later
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_engine_that_is_away_is_said_and_waited_for() -> anyhow::Result<()> {
+async fn an_engine_that_is_unreachable_is_reported_and_waited_for() -> anyhow::Result<()> {
     let engine = EngineProxy::open()?;
     let socket = engine.socket().display().to_string();
     let cluster = DockerCluster::prepare(&[("DOCKER_SOCKET", &socket)]).await?;
@@ -323,7 +324,7 @@ async fn an_engine_that_is_away_is_said_and_waited_for() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_image_that_cannot_run_makes_no_storm() -> anyhow::Result<()> {
+async fn an_image_that_cannot_run_causes_no_restart_storm() -> anyhow::Result<()> {
     docker::images().await?;
     let image = format!("axolotl-node:broken-{}", std::process::id());
     let recipe = tempfile::tempdir()?;

@@ -23,7 +23,7 @@ const DEADLINE: Duration = Duration::from_secs(240);
 const ALONE: [Attack; 2] = [Attack::HeavyCalls, Attack::UnfinishedRequests];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_container_outlives_clients_that_read_nothing() -> anyhow::Result<()> {
+async fn a_container_survives_clients_that_read_nothing() -> anyhow::Result<()> {
     raise_open_files(4_096)?;
     let cluster = DockerCluster::start().await?;
     let container = cluster.container(ATTACKED);
@@ -66,7 +66,7 @@ async fn a_container_outlives_clients_that_read_nothing() -> anyhow::Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn containers_outlive_each_kind_of_load_alone() -> anyhow::Result<()> {
+async fn containers_survive_each_kind_of_load_alone() -> anyhow::Result<()> {
     raise_open_files(4_096)?;
     let cluster = DockerCluster::start().await?;
     let before = lives(&cluster, &SURVIVORS).await?;

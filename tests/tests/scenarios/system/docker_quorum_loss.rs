@@ -428,7 +428,7 @@ async fn highest(cluster: &DockerCluster, labels: &[String]) -> anyhow::Result<u
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_two_halves_only_the_one_with_the_registry_goes_on() -> anyhow::Result<()> {
+async fn only_the_half_of_a_partition_with_the_registry_continues() -> anyhow::Result<()> {
     let mut dice = Dice::new("two halves");
     for _ in 0..rounds(1, 5) {
         let (cluster, traffic) = chain(4, Timers::Production).await?;
@@ -548,7 +548,7 @@ async fn most_counted<T>(
 
 /// One comes back with nothing, the other with its key and without what it signed.
 #[tokio::test(flavor = "multi_thread")]
-async fn wiped_validators_come_back_as_strangers() -> anyhow::Result<()> {
+async fn wiped_validators_come_back_as_new_nodes() -> anyhow::Result<()> {
     let mut dice = Dice::new("wiped");
     for _ in 0..rounds(1, 5) {
         let (cluster, traffic) = chain(4, Timers::Production).await?;

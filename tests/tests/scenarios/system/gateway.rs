@@ -69,7 +69,7 @@ async fn pay(gateway: &JsonRpc, stop: &Path) -> anyhow::Result<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_program_and_a_wallet_go_on_while_every_node_is_replaced() -> anyhow::Result<()> {
+async fn a_program_and_a_wallet_keep_working_while_every_node_is_replaced() -> anyhow::Result<()> {
     let python = python::environment().await?.join("bin/python");
     let mut cluster = Cluster::start(4).await?;
     let gateway = cluster.start_gateway().await?;
@@ -122,7 +122,7 @@ async fn a_program_and_a_wallet_go_on_while_every_node_is_replaced() -> anyhow::
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_hangs_or_crashes_is_passed_over() -> anyhow::Result<()> {
+async fn a_node_that_hangs_or_crashes_is_skipped() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(4).await?;
     let gateway = cluster.start_gateway().await?;
     for (label, from) in [("node1", 0), ("node2", 1)] {

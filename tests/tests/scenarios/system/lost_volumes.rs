@@ -67,7 +67,7 @@ fn rests_on_two(record: &SignedRecord, before: &Validators) -> anyhow::Result<()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_wiped_volumes_of_four_are_no_survivors() -> anyhow::Result<()> {
+async fn two_wiped_volumes_of_four_do_not_count_as_survivors() -> anyhow::Result<()> {
     let mut hands = Hands::start(4).await?;
     let traffic = Load::start(&hands.cluster.rpcs()?, 2).await?;
     traffic.wait_for_more(10, AGAIN).await?;
@@ -124,7 +124,7 @@ async fn two_wiped_volumes_of_four_are_no_survivors() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_lost_logs_of_four_are_no_survivors() -> anyhow::Result<()> {
+async fn two_lost_logs_of_four_do_not_count_as_survivors() -> anyhow::Result<()> {
     let mut hands = Hands::start(4).await?;
     let traffic = Load::start(&hands.cluster.rpcs()?, 2).await?;
     traffic.wait_for_more(10, AGAIN).await?;

@@ -122,7 +122,7 @@ async fn refuses_the_unlisted(node: &HandNode, rpc: &JsonRpc) -> anyhow::Result<
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn three_go_on_and_show_a_proposer_that_lies() -> anyhow::Result<()> {
+async fn three_honest_validators_continue_and_report_a_proposer_that_lies() -> anyhow::Result<()> {
     let mut cluster = Cluster::prepare(Options::default())?;
     let liar_key = KeyPair::from_seed(&[7; 32]);
     let mut validators = vec![Member {

@@ -140,7 +140,8 @@ async fn read_nothing(node: &JsonRpc) -> anyhow::Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_subscriber_receives_everything_once_and_a_silent_one_is_cut() -> anyhow::Result<()> {
+async fn every_subscriber_receives_everything_once_and_a_silent_one_is_disconnected()
+-> anyhow::Result<()> {
     let cluster = Cluster::start(4).await?;
     let node = cluster.rpc("node1")?;
     let seconds = rounds(4, 60);
@@ -225,7 +226,7 @@ fn write_again(real: &Chain, copy: &BlockWriter, keys: &[KeyPair]) -> anyhow::Re
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn written_blocks_are_those_of_four_nodes() -> anyhow::Result<()> {
+async fn written_blocks_match_those_of_a_four_node_cluster() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(4).await?;
     let client = cluster.rpc("node1")?;
     while client.block_number().await? < COMPARED {

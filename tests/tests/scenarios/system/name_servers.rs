@@ -24,7 +24,7 @@ async fn answer(socket: &UdpSocket) -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn a_silent_name_server_is_passed_over_and_a_failed_lookup_is_named() -> anyhow::Result<()> {
+async fn a_silent_name_server_is_skipped_and_a_failed_lookup_is_reported() -> anyhow::Result<()> {
     isolation::run(async || {
         let mut cluster = Cluster::start(1).await?;
         let file = cluster.home().join("resolv.conf");

@@ -33,7 +33,7 @@ fn observers(status: &StatusResponse) -> Vec<&NodeStatus> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn observers_follow_the_reads_of_clients() -> anyhow::Result<()> {
+async fn observers_scale_with_the_read_load() -> anyhow::Result<()> {
     let most = MOST.to_string();
     let settings = [
         ("MAX_OBSERVERS", most.as_str()),

@@ -290,7 +290,7 @@ async fn daily_work_on_containers() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn of_two_chains_a_command_reaches_the_one_that_is_named() -> anyhow::Result<()> {
+async fn a_command_reaches_the_named_one_of_two_chains() -> anyhow::Result<()> {
     isolation::run(async || {
 let shell = Shell::without_docker()?;
 fs::write(shell.home.path().join("second.toml"), "gateway_port = 8645\nregistry_port = 9190")?;

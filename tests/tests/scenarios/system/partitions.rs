@@ -315,7 +315,7 @@ fn to_quorum(zone: usize) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn four_zones_are_fast_and_go_on_without_that_of_the_leader() -> anyhow::Result<()> {
+async fn four_zones_are_fast_and_continue_without_the_leaders_zone() -> anyhow::Result<()> {
     let mut machines = four(&[]).await?;
     for (number, one_way) in (1..).zip(ZONES).filter(|(_, way)| *way > 0) {
         let one_way = Duration::from_millis(one_way);

@@ -115,7 +115,7 @@ fn both_languages_have_the_same_commands() -> anyhow::Result<()> {
 }
 
 #[test]
-fn wildcards_fit() {
+fn wildcards_in_expected_output_match_lines() {
     for (shown, line, expected) in [
         ("Block:   …", "Block: 3 (0xd4)", true),
         ("height …, epoch 0", "height 12, epoch 0", true),

@@ -341,7 +341,7 @@ async fn faults_fire_their_alerts() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_port_in_use_is_said() -> anyhow::Result<()> {
+async fn a_port_in_use_is_reported() -> anyhow::Result<()> {
     let cluster = Cluster::prepare(Options::default())?;
     let port = free_port()?;
     let listener = tokio::net::TcpListener::bind(("0.0.0.0", port)).await?;

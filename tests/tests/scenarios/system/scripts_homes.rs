@@ -248,7 +248,7 @@ fn spellings(chain: &Chain) -> anyhow::Result<Vec<(&'static str, Spelling)>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_home_is_found_however_it_is_spelled() -> anyhow::Result<()> {
+async fn a_home_is_found_however_its_path_is_spelled() -> anyhow::Result<()> {
     let chain = Chain::prepare()?;
     let table = spellings(&chain)?;
     for (row, (name, first)) in table.iter().enumerate() {
@@ -321,7 +321,7 @@ async fn what_runs_is_read_from_processes_and_not_from_a_file() -> anyhow::Resul
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn scripts_of_one_home_follow_each_other() -> anyhow::Result<()> {
+async fn scripts_of_one_home_run_one_at_a_time() -> anyhow::Result<()> {
     let mut chain = Chain::prepare()?;
     let (plain, other) = (
         chain.plain(),

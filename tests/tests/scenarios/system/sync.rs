@@ -380,7 +380,7 @@ fn damage_index(store: &Path, hash: B256) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_index_is_rebuilt_whoever_finds_it() -> anyhow::Result<()> {
+async fn a_damaged_index_is_rebuilt_however_the_damage_is_found() -> anyhow::Result<()> {
     let mut hands = Hands::start(4).await?;
     let traffic = Load::start(&hands.cluster.rpcs()?, 4).await?;
     // More than one leaf holds.

@@ -96,7 +96,7 @@ async fn honest_transfers_are_final_beside_every_hostile_transaction() -> anyhow
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fixed_fee_bears_every_hostile_transaction() -> anyhow::Result<()> {
+async fn a_fixed_fee_chain_tolerates_every_hostile_transaction() -> anyhow::Result<()> {
     every_hostile_transaction(true).await
 }
 
@@ -131,7 +131,7 @@ async fn honest_transfers_are_final_beside_the_largest_contracts() -> anyhow::Re
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fixed_fee_bears_the_largest_contracts() -> anyhow::Result<()> {
+async fn a_fixed_fee_chain_tolerates_the_largest_contracts() -> anyhow::Result<()> {
     the_largest_contracts(true).await
 }
 
@@ -156,8 +156,8 @@ async fn the_largest_contracts(fixed_fee: bool) -> anyhow::Result<()> {
 /// As for every hostile transaction, slower: no rule bounds the gas of one transaction but that of the block, and no round has time
 /// for it.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_chain_of_an_earlier_release_bears_transactions_of_its_whole_block() -> anyhow::Result<()>
-{
+async fn a_chain_of_an_earlier_release_tolerates_transactions_that_fill_a_block()
+-> anyhow::Result<()> {
     let worst = ["modexp 32 bytes", "KECCAK256 of 4 KiB", "BLS12-381 pairing"];
     let mut rows = rows::rows(OLDER_GAS);
     rows.retain(|row| worst.contains(&row.name));

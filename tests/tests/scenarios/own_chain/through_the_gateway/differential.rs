@@ -282,7 +282,7 @@ impl Run {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_gateway_before_failing_nodes_answers_as_one_node() -> anyhow::Result<()> {
+async fn a_gateway_in_front_of_failing_nodes_answers_like_a_single_node() -> anyhow::Result<()> {
     let mut cluster = Cluster::prepare(Options::default())?;
     let http = axolotl_service::http_client::builder()
         .no_proxy()

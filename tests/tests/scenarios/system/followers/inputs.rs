@@ -41,7 +41,7 @@ async fn a_follower_trusts_the_last_of_joined_ca_files_and_warns_of_a_damaged_on
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn urls_that_spaces_or_line_ends_separate_are_each_used() -> anyhow::Result<()> {
+async fn urls_separated_by_spaces_or_newlines_are_all_used() -> anyhow::Result<()> {
     let mut cluster = start_chain(1).await?;
     let node = cluster.rpc("node1")?;
     let closed = format!("http://127.0.0.1:{}/", free_port()?);

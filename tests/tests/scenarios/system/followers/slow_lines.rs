@@ -104,7 +104,7 @@ async fn catches_up(role: &str, node: &JsonRpc, head: u64, line: &SlowLine) -> a
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_catches_up_within_twice_the_time_of_its_line() -> anyhow::Result<()> {
+async fn a_follower_catches_up_within_twice_the_transfer_time_of_its_link() -> anyhow::Result<()> {
     let mut cluster = start_chain(1).await?;
     let gateway = cluster.start_gateway().await?;
     let head = add_large_blocks(&cluster.rpc("node1")?, BACKLOG_BLOCKS).await?;
@@ -126,7 +126,8 @@ async fn a_follower_catches_up_within_twice_the_time_of_its_line() -> anyhow::Re
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_joining_observer_catches_up_within_twice_the_time_of_its_line() -> anyhow::Result<()> {
+async fn a_joining_observer_catches_up_within_twice_the_transfer_time_of_its_link()
+-> anyhow::Result<()> {
     let mut cluster = Cluster::prepare(Options {
         nodes: 0,
         registry_env: Vec::new(),
@@ -165,7 +166,7 @@ async fn a_joining_observer_catches_up_within_twice_the_time_of_its_line() -> an
 
 /// The genesis, the state and the old blocks each need more than 10 s of the line in one answer.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_large_genesis_a_state_and_old_blocks_cross_a_slow_line() -> anyhow::Result<()> {
+async fn a_large_genesis_a_state_and_old_blocks_cross_a_slow_link() -> anyhow::Result<()> {
     let mut cluster = Cluster::start_with_template(1, Timers::Short, |template| {
         template["axolotl"] = json!({ "timing": timing(), "development": true });
         for number in 1..=44 {

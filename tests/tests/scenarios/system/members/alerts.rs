@@ -57,7 +57,7 @@ flock disk/data/lock true";
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_site_that_is_off() -> anyhow::Result<()> {
+async fn a_site_that_is_off_fires_its_alert() -> anyhow::Result<()> {
     let consortium = Consortium::start().await?;
     let prometheus = watch(&consortium).await?;
 
@@ -72,7 +72,7 @@ async fn a_site_that_is_off() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_machine_that_is_off() -> anyhow::Result<()> {
+async fn a_machine_that_is_off_fires_its_alert() -> anyhow::Result<()> {
     let consortium = Consortium::start().await?;
     let prometheus = watch(&consortium).await?;
 
@@ -87,7 +87,7 @@ async fn a_machine_that_is_off() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_validator_that_does_not_vote() -> anyhow::Result<()> {
+async fn a_validator_that_does_not_vote_fires_its_alert() -> anyhow::Result<()> {
     let consortium = Consortium::start().await?;
     let prometheus = watch(&consortium).await?;
 
@@ -107,7 +107,7 @@ async fn a_validator_that_does_not_vote() -> anyhow::Result<()> {
 
 /// The spare's machine was retired, and is no target any more.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_missing_spare() -> anyhow::Result<()> {
+async fn a_missing_spare_fires_its_alert() -> anyhow::Result<()> {
     let consortium = Consortium::start().await?;
     let prometheus = Prometheus::start(&consortium.machines, &[FIRST], &[]).await?;
 
@@ -119,7 +119,7 @@ async fn a_missing_spare() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_spare_that_is_cut_off() -> anyhow::Result<()> {
+async fn a_spare_that_is_cut_off_fires_its_alert() -> anyhow::Result<()> {
     let consortium = Consortium::start().await?;
     let prometheus = watch(&consortium).await?;
 
@@ -131,7 +131,7 @@ async fn a_spare_that_is_cut_off() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stale_follower() -> anyhow::Result<()> {
+async fn a_stale_follower_fires_its_alert() -> anyhow::Result<()> {
     let consortium = Consortium::start().await?;
     consortium.start_follower().await?;
     let prometheus = Prometheus::start(&consortium.machines, &[FOLLOWER], &[FOLLOWER]).await?;
@@ -144,7 +144,7 @@ async fn a_stale_follower() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_halted_chain() -> anyhow::Result<()> {
+async fn a_halted_chain_fires_its_alert() -> anyhow::Result<()> {
     let consortium = Consortium::start().await?;
     let prometheus = watch(&consortium).await?;
 
@@ -165,7 +165,7 @@ async fn a_halted_chain() -> anyhow::Result<()> {
 
 /// The disk fills at once, so the node exits before Prometheus has seen it run low.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_disk() -> anyhow::Result<()> {
+async fn a_full_disk_fires_its_alert() -> anyhow::Result<()> {
     let consortium = Consortium::start().await?;
     let prometheus = watch(&consortium).await?;
 
@@ -183,7 +183,7 @@ async fn a_full_disk() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_expiring_certificate() -> anyhow::Result<()> {
+async fn an_expiring_certificate_fires_its_alert() -> anyhow::Result<()> {
     let consortium = Consortium::start().await?;
     let prometheus = Prometheus::start(&consortium.machines, &SITE, &[]).await?;
     let install_certificate = |days_left: u64| {
@@ -215,7 +215,7 @@ async fn an_expiring_certificate() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_registry_that_is_gone() -> anyhow::Result<()> {
+async fn a_registry_that_is_gone_fires_its_alert() -> anyhow::Result<()> {
     let consortium = Consortium::start().await?;
     let prometheus = watch(&consortium).await?;
 
@@ -230,7 +230,7 @@ async fn a_registry_that_is_gone() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_proposal_that_awaits_the_member() -> anyhow::Result<()> {
+async fn a_proposal_that_awaits_the_member_fires_its_alert() -> anyhow::Result<()> {
     let consortium = Consortium::start().await?;
     let machines = &consortium.machines;
     let prometheus = watch(&consortium).await?;

@@ -66,7 +66,7 @@ async fn a_vanished_archive_is_started_again_only_on_request() -> anyhow::Result
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_that_has_never_worked_is_loud_from_the_start() -> anyhow::Result<()> {
+async fn a_backup_that_has_never_worked_is_reported_from_the_start() -> anyhow::Result<()> {
     let shell = Shell::new()?;
     shell.up(TO_DIRECTORY, "--nodes 1").await?;
     shell.archived(1).await?;

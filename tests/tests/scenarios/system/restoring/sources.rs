@@ -178,7 +178,7 @@ async fn keep_spares_the_backup_that_is_being_restored() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_site_with_its_registry_needs_none_in_the_archive() -> anyhow::Result<()> {
+async fn a_site_with_its_registry_needs_no_registry_backup_in_the_archive() -> anyhow::Result<()> {
     let shell = Shell::new()?;
     let gateway = shell.up(TO_DIRECTORY, "--nodes 1").await?;
     let kept = shell.archive_transfer(&gateway).await?;

@@ -49,8 +49,8 @@ async fn through_claims(shell: &Shell, restore: &str) -> anyhow::Result<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn claims_get_their_history_from_the_archiver_or_the_registrys_reader() -> anyhow::Result<()>
-{
+async fn volume_claims_get_their_history_from_the_archiver_or_the_registrys_reader()
+-> anyhow::Result<()> {
     const ALONE: &str = "GENESIS_NODES=1 MIN_NODES=1 BACKUP_PASSWORD_FILE=pass";
     let shell = Shell::new()?;
     let history = write_history(&shell.up("", "--nodes 1").await?).await?;

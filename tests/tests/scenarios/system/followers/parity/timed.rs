@@ -43,7 +43,7 @@ async fn median_transfer_time(entry_point: &JsonRpc) -> anyhow::Result<Duration>
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_further_hop_adds_little_to_a_transfer() -> anyhow::Result<()> {
+async fn each_further_hop_adds_little_latency_to_a_transfer() -> anyhow::Result<()> {
     let mut cluster = start_chain().await?;
     let entry_points = EntryPoints::start(&mut cluster, "open", &Settings::default()).await?;
 

@@ -39,7 +39,7 @@ async fn own_status(site: &Site, unit: usize) -> anyhow::Result<NodeSelfStatus> 
 }
 
 #[tokio::test]
-async fn a_proposal_survives_ordinary_days() -> anyhow::Result<()> {
+async fn a_proposal_survives_routine_operations() -> anyhow::Result<()> {
     let mut site = Site::start(consortium(0)).await?;
     site.operate("params set gas-limit=30000000 base-fee-floor=18ether")
         .await?;

@@ -45,14 +45,15 @@ async fn two_hung_disks_are_recovered_from() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn three_hung_disks_are_named() -> anyhow::Result<()> {
+async fn three_hung_disks_are_reported_as_the_cause() -> anyhow::Result<()> {
     let mut site = four(false).await?;
     assert_eq!(hang_disks(&mut site, 3).await?, ["check_disks"]);
     checks::finish(site).await
 }
 
 #[tokio::test]
-async fn a_mute_release_is_rolled_back_beside_a_failure() -> anyhow::Result<()> {
+async fn a_release_that_does_not_vote_is_rolled_back_despite_another_failure() -> anyhow::Result<()>
+{
     let mut site = four(true).await?;
     mute_release(&mut site).await?;
     checks::finish(site).await

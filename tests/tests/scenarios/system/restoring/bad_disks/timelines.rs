@@ -70,7 +70,7 @@ async fn an_old_site_is_held_until_the_timeline_of_a_drill_is_disowned() -> anyh
 }
 
 #[tokio::test]
-async fn a_registry_from_an_older_backup_is_no_old_site() -> anyhow::Result<()> {
+async fn a_registry_from_an_older_backup_is_not_mistaken_for_an_old_site() -> anyhow::Result<()> {
     let mut site = Site::start(4, TO_DIRECTORY).await?;
     site.shell.run("nodes drain node2").await?;
     site.transfer(2, 0).await?;
