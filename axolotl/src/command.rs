@@ -32,7 +32,7 @@ use axolotl_tools::{
     registry::RegistryCommand,
     restore::RestoreArgs,
     send::SendArgs,
-    settings::Settings,
+    settings::ProcessSettings,
     snapshot::SnapshotArgs,
     status::StatusArgs,
     tx::TxArgs,
@@ -284,7 +284,7 @@ impl Command {
         }
     }
 
-    pub(crate) fn run(self, settings: Settings) -> anyhow::Result<ExitCode> {
+    pub(crate) fn run(self, settings: ProcessSettings) -> anyhow::Result<ExitCode> {
         use axolotl_tools as tools;
 
         let sources = &settings.sources;

@@ -15,10 +15,12 @@ use std::{ffi::OsString, path::Path, process::ExitCode};
 
 use anyhow::Context;
 use axolotl_allocator as _;
-use axolotl_client::output::{self, Closed, Usage};
+use axolotl_client::output::{self, StdoutClosed, UsageError};
 use axolotl_common::error_chain;
 use axolotl_service::http_client;
-use axolotl_settings::{Faults, Line, Role, Sources, marks::Input};
+use axolotl_settings::{
+    ConfigurationFaults, RawCommandLine, Role, SettingSources, marks::InputFileMark,
+};
 use axolotl_tools::settings::report;
 use clap::FromArgMatches;
 
@@ -53,7 +55,7 @@ fn run() -> anyhow::Result<ExitCode> {
         }
     };
     // Prefer the error from the full clap declaration, whose help and usage messages are better.
-    let exit_with_usage = |error: clap::Error| -> Line {
+    let exit_with_usage = |error: clap::Error| -> RawCommandLine {
         build_cli()
             .try_get_matches_from(&arguments)
             .err()
@@ -63,19 +65,20 @@ fn run() -> anyhow::Result<ExitCode> {
 
     // Start a service without building the full declaration, which would stay in its memory.
     if let Some((service, flags)) = ServiceKind::named_by(&arguments, is_registry_link) {
-        let line = Line::of_service(&service.command().arg(settings::config_flag()), flags)
-            .unwrap_or_else(exit_with_usage);
+        let line =
+            RawCommandLine::of_service(&service.command().arg(settings::config_flag()), flags)
+                .unwrap_or_else(exit_with_usage);
         return service.run(line);
     }
 
     let cli = build_cli();
-    let line = Line::of_client(&cli, &arguments).unwrap_or_else(exit_with_usage);
-    let role = match line.commands.first() {
+    let line = RawCommandLine::of_client(&cli, &arguments).unwrap_or_else(exit_with_usage);
+    let role = match line.subcommands.first() {
         Some(name) if !is_registry_link => command::role_of(name),
         _ => Role::Registry,
     };
-    let parse_command = |sources: &Sources| {
-        let mut faults = Faults::default();
+    let parse_command = |sources: &SettingSources| {
+        let mut faults = ConfigurationFaults::default();
         let matches = line
             .resolve(cli.clone(), sources, role, &mut faults)
             .get_matches_from(&arguments);
@@ -95,7 +98,7 @@ fn run() -> anyhow::Result<ExitCode> {
     // The command may name a chain whose saved settings set flags too. Load those, and parse again.
     if let Some(site) = command.site() {
         site.recall(&mut settings.sources)
-            .map_err(|error| Usage(format!("{error:#}")))?;
+            .map_err(|error| UsageError(format!("{error:#}")))?;
         command = parse_command(&settings.sources)?;
     }
 
@@ -103,8 +106,11 @@ fn run() -> anyhow::Result<ExitCode> {
     for finding in &mut findings {
         // A problem with an input file is not fatal for a client command, which may not need every
         // file that the chain's settings name. If it needs the file, it fails when it reads it.
-        let is_client_input_file =
-            role == Role::Client && settings.sources.catalogue.is::<Input>(&finding.name);
+        let is_client_input_file = role == Role::Client
+            && settings
+                .sources
+                .catalogue
+                .has_mark::<InputFileMark>(&finding.setting_name);
         finding.is_fatal &= !is_client_input_file;
     }
     report(&findings, Vec::new())?;
@@ -124,10 +130,10 @@ fn run() -> anyhow::Result<ExitCode> {
 fn report_outcome(outcome: anyhow::Result<ExitCode>) -> ExitCode {
     match outcome {
         Ok(code) => code,
-        Err(error) if error.is::<Closed>() => ExitCode::SUCCESS,
+        Err(error) if error.is::<StdoutClosed>() => ExitCode::SUCCESS,
         Err(error) => {
             output::note(&format!("axolotl: {}", error_chain(error.as_ref())));
-            if error.is::<Usage>() {
+            if error.is::<UsageError>() {
                 ExitCode::from(EXIT_USAGE)
             } else {
                 ExitCode::FAILURE

@@ -10,7 +10,7 @@ use axolotl_common::variables;
 use axolotl_gateway::GatewayArgs;
 use axolotl_node::config::NodeArgs;
 use axolotl_registry_server::config::ServeArgs;
-use axolotl_settings::{Line, Service, catalogue::command_of, plan};
+use axolotl_settings::{RawCommandLine, Service, catalogue::command_of, plan};
 use axolotl_tools::settings::report;
 
 use crate::{EXIT_USAGE, settings};
@@ -71,7 +71,7 @@ impl ServiceKind {
         }
     }
 
-    pub(crate) fn run(self, line: Line) -> anyhow::Result<ExitCode> {
+    pub(crate) fn run(self, line: RawCommandLine) -> anyhow::Result<ExitCode> {
         match self {
             Self::Node => start::<NodeArgs>("node", line, axolotl_node::process::run),
             Self::Gateway => start::<GatewayArgs>("gateway", line, axolotl_gateway::run),
@@ -98,17 +98,17 @@ const REGISTRY_EXAMPLES: &str = "Examples:
 /// Reads the configuration of a service and runs the service, or prints all faults of its settings.
 fn start<S: Service>(
     name: &str,
-    line: Line,
+    line: RawCommandLine,
     run: fn(S::Config, &[String]) -> ExitCode,
 ) -> anyhow::Result<ExitCode> {
     let settings = settings::load(&line)?;
     let sources = &settings.sources;
     let values = plan::of_service(sources, S::ROLE);
-    let (findings, node_setting_faults) = settings.surroundings(S::ROLE, &values);
+    let (findings, node_setting_faults) = settings.check_other_settings(S::ROLE, &values);
     report(&findings, Vec::new())?;
 
     let help = format!("axolotl {name} --help");
-    let other_faults = [line.unknown_flags, node_setting_faults].concat();
+    let other_faults = [line.unknown_flag_messages, node_setting_faults].concat();
     let mut faults = match S::read(&values, sources) {
         Ok(config) if other_faults.is_empty() => {
             let variable_names = settings::environment()

@@ -5,19 +5,20 @@ use std::{env, path::Path};
 
 use axolotl_client::{
     options::{EndpointArgs, WalletArgs},
-    output::Usage,
+    output::UsageError,
 };
 use axolotl_gateway::GatewayArgs;
 use axolotl_node::config::NodeArgs;
 use axolotl_registry_server::config::ServeArgs;
 use axolotl_settings::{
-    Catalogue, Line, Role, SettingsFile, Sources, Values, catalogue::command_of, value,
+    RawCommandLine, Role, SettingSources, SettingsCatalogue, SettingsFile, Values,
+    catalogue::command_of, value,
 };
 use axolotl_tools::{
     backup::credentials_fault,
     local::Environment,
     locate::ChainArgs,
-    settings::{Settings, Validation},
+    settings::{ProcessSettings, SettingsValidation},
     up::UpArgs,
 };
 use clap::{Arg, Args};
@@ -57,10 +58,10 @@ pub(crate) fn environment() -> Environment {
 }
 
 /// Returns the settings of all roles.
-pub(crate) fn catalogue() -> Catalogue {
+pub(crate) fn catalogue() -> SettingsCatalogue {
     let client_command =
         WalletArgs::augment_args(EndpointArgs::augment_args(command_of::<ChainArgs>()));
-    Catalogue::new(&[
+    SettingsCatalogue::new(&[
         (Role::Registry, &command_of::<ServeArgs>()),
         (Role::Gateway, &command_of::<GatewayArgs>()),
         (Role::Node, &command_of::<NodeArgs>()),
@@ -70,17 +71,18 @@ pub(crate) fn catalogue() -> Catalogue {
 }
 
 /// Reads the flags, variables and files of this process.
-pub(crate) fn load(line: &Line) -> anyhow::Result<Settings> {
-    let mut sources = Sources::new(catalogue(), environment()).with_flags(line.flags.clone());
+pub(crate) fn load(line: &RawCommandLine) -> anyhow::Result<ProcessSettings> {
+    let mut sources =
+        SettingSources::new(catalogue(), environment()).with_flags(line.setting_flags.clone());
 
     if let Some(config_path) = sources.get(Role::Client, CONFIG_VARIABLE) {
         anyhow::ensure!(
             !config_path.text.is_empty(),
-            Usage("--config is empty; name a file, or omit the flag".to_owned())
+            UsageError("--config is empty; name a file, or omit the flag".to_owned())
         );
-        let file = sources.original(CONFIG_VARIABLE, &sources.expand(&config_path.text).0);
-        sources.config =
-            Some(SettingsFile::read(file.as_ref()).map_err(|error| Usage(error.to_string()))?);
+        let file = sources.original_bytes(CONFIG_VARIABLE, &sources.expand(&config_path.text).0);
+        sources.config_file =
+            Some(SettingsFile::read(file.as_ref()).map_err(|error| UsageError(error.to_string()))?);
     }
 
     // Ignore a failure to read the `EnvironmentFile`: perhaps only root may open it, or only
@@ -94,17 +96,20 @@ pub(crate) fn load(line: &Line) -> anyhow::Result<Settings> {
         sources.relocate(Path::new(STAGED_FILES_DIR));
     }
 
-    Ok(Settings { sources, validate })
+    Ok(ProcessSettings {
+        sources,
+        validate_role: validate,
+    })
 }
 
 /// Checks exactly these values in the way that `role` checks them when it starts.
-fn validate(role: Role, values: &Values, sources: &Sources) -> Validation {
+fn validate(role: Role, values: &Values, sources: &SettingSources) -> SettingsValidation {
     let mut validation = match role {
-        Role::Registry => Validation::of::<ServeArgs>(values, sources),
-        Role::Gateway => Validation::of::<GatewayArgs>(values, sources),
-        Role::Node => Validation::of::<NodeArgs>(values, sources),
-        Role::Launcher => Validation::of::<UpArgs>(values, sources),
-        Role::Client => Validation::default(),
+        Role::Registry => SettingsValidation::of::<ServeArgs>(values, sources),
+        Role::Gateway => SettingsValidation::of::<GatewayArgs>(values, sources),
+        Role::Node => SettingsValidation::of::<NodeArgs>(values, sources),
+        Role::Launcher => SettingsValidation::of::<UpArgs>(values, sources),
+        Role::Client => SettingsValidation::default(),
     };
     if role == Role::Registry {
         validation.faults.extend(credentials_fault(values, sources));

@@ -618,7 +618,7 @@ mod tests {
     }
 
     #[test]
-    fn without_owners_an_appointment_is_valid_only_if_enough_offline_keys_approve_it() {
+    fn without_owners_a_new_authority_key_is_valid_only_if_enough_offline_keys_approve_it() {
         let authorities = GenesisAuthorities {
             first_authority_key: Some(key(9).public()),
             offline_keys: Some(offline(&[1, 2, 3], 2)),

@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn blocks_of_an_abandoned_timeline_do_not_count_as_copies() {
+    fn blocks_of_an_abandoned_chain_branch_do_not_count_as_copies() {
         let original = TimelineAncestry::default();
         let restarted = TimelineAncestry(vec![Timeline {
             first_epoch: Epoch(64),

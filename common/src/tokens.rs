@@ -388,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_may_name_the_registrys_ca() {
+    fn a_token_can_carry_the_hash_of_the_registrys_ca_certificate() {
         let registry = TokenDerivationKey::derive(&KeyPair::from_seed(&[9; 32]));
         let id = TokenId::Issued([1; 8]);
         let token = registry.token(id.clone());
@@ -402,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_are_neither_sent_nor_printed() {
+    fn a_tokens_secret_appears_neither_in_request_proofs_nor_in_debug_output() {
         let registry = TokenDerivationKey::derive(&KeyPair::from_seed(&[9; 32]));
         let token = registry.token(TokenId::Issued([1; 8]));
         let line = token.reveal();

@@ -8,10 +8,10 @@ use axolotl_jsonrpc::{error::RpcError, reasons::FULL};
 use axolotl_shares::ClientPath;
 
 use crate::{
-    call::{Call, Kind},
+    call::{CallKind, ClientCall},
     relay::Relay,
     reply::Reply,
-    shedder::{Outcome, Pass},
+    shedder::{InFlightOutcome, SheddingDecision},
     ticket::SharedShedder,
 };
 
@@ -24,12 +24,12 @@ pub(crate) fn full() -> RpcError {
     RpcError::server("txpool is full".into()).because(FULL)
 }
 
-/// Turns each [`Kind::Signed`] of a request into a send with a ticket, or into [`Kind::Shed`].
+/// Turns each [`CallKind::Signed`] of a request into a send with a ticket, or into [`CallKind::Shed`].
 pub(crate) async fn admit(
     shedder: &SharedShedder,
     relay: &Relay,
     client: ClientPath,
-    calls: Vec<&mut Call>,
+    calls: Vec<&mut ClientCall>,
 ) {
     let admitted = issue_tickets(shedder, relay, client, calls);
 
@@ -40,13 +40,13 @@ pub(crate) async fn admit(
         call.kind.recover_sender();
 
         // Shed a transaction whose predecessor was probably shed: no block could include it.
-        if let Kind::Send(sent) | Kind::SendAndWait(sent) = &call.kind
+        if let CallKind::Send(sent) | CallKind::SendAndWait(sent) = &call.kind
             && !is_resend
             && !shedder
                 .lock()
-                .follow_nonce(Instant::now(), sent.sender, sent.nonce)
+                .admit_nonce(Instant::now(), sent.sender, sent.nonce)
         {
-            call.kind = Kind::Shed;
+            call.kind = CallKind::Shed;
         }
     }
 }
@@ -58,14 +58,14 @@ fn issue_tickets<'a>(
     shedder: &SharedShedder,
     relay: &Relay,
     client: ClientPath,
-    calls: Vec<&'a mut Call>,
-) -> Vec<(&'a mut Call, bool)> {
+    calls: Vec<&'a mut ClientCall>,
+) -> Vec<(&'a mut ClientCall, bool)> {
     let now = Instant::now();
     let pass = shedder.lock().decide(now, client, calls.len());
 
     let mut admitted = Vec::new();
     for call in calls {
-        let Kind::Signed { tx, .. } = &call.kind else {
+        let CallKind::Signed { tx, .. } = &call.kind else {
             continue;
         };
         let hash = *tx.tx_hash();
@@ -73,30 +73,32 @@ fn issue_tickets<'a>(
 
         let is_resend = relay.sent().sent_at(now, &hash).is_some();
         let has_room = match pass {
-            Pass::All => true,
-            Pass::Above(tip_threshold) => tip > tip_threshold,
-            Pass::Nothing => false,
+            SheddingDecision::All => true,
+            SheddingDecision::Above(tip_threshold) => tip > tip_threshold,
+            SheddingDecision::Nothing => false,
         };
         if has_room || is_resend {
-            call.ticket = Some(Arc::new(shedder.enter(client, tip)));
+            call.in_flight_ticket = Some(Arc::new(shedder.enter(client, tip)));
             admitted.push((call, is_resend));
         } else {
-            call.kind = Kind::Shed;
+            call.kind = CallKind::Shed;
         }
     }
     admitted
 }
 
 /// Releases the ticket of a send, with the outcome that `reply` shows.
-pub(crate) fn settle(call: &Call, reply: &Reply) {
-    if let (Some(ticket), Kind::Send(sent) | Kind::SendAndWait(sent)) = (&call.ticket, &call.kind) {
+pub(crate) fn settle(call: &ClientCall, reply: &Reply) {
+    if let (Some(ticket), CallKind::Send(sent) | CallKind::SendAndWait(sent)) =
+        (&call.in_flight_ticket, &call.kind)
+    {
         ticket.release(match reply.refusal() {
-            None if reply.status.is_success() => Outcome::Accepted,
-            Some(refusal) if refusal.reason() == FULL => Outcome::Full {
+            None if reply.status.is_success() => InFlightOutcome::Accepted,
+            Some(refusal) if refusal.reason() == FULL => InFlightOutcome::Full {
                 sender: sent.sender,
                 nonce: sent.nonce,
             },
-            _ => Outcome::Failed,
+            _ => InFlightOutcome::Failed,
         });
     }
 }
@@ -105,13 +107,13 @@ pub(crate) fn settle(call: &Call, reply: &Reply) {
 ///
 /// A group is admitted only when its turn comes. Until then its sends put no load on the nodes, and
 /// a client could hold their tickets by not reading the answer.
-pub(crate) fn ends_group(call: &Call) -> bool {
+pub(crate) fn ends_group(call: &ClientCall) -> bool {
     &*call.method != "eth_sendRawTransaction"
 }
 
 /// Splits a batch by [`ends_group`].
-pub(crate) fn groups(calls: Vec<Call>) -> Vec<Vec<Call>> {
-    let mut groups: Vec<Vec<Call>> = Vec::new();
+pub(crate) fn groups(calls: Vec<ClientCall>) -> Vec<Vec<ClientCall>> {
+    let mut groups: Vec<Vec<ClientCall>> = Vec::new();
     for call in calls {
         match groups.last_mut() {
             Some(group) if !group.last().is_some_and(ends_group) => group.push(call),

@@ -10,34 +10,37 @@ use futures::future::join_all;
 
 use crate::{
     admission,
-    call::{Call, Kind},
+    call::{CallKind, ClientCall},
     nodes::Node,
     outbox::{self, MAX_CALLS},
-    relay::{Relay, Relayed, is_send_left_to_others, is_unconfirmed},
+    relay::{Relay, RelayOutcome, is_send_left_to_others, is_unconfirmed},
     reply::Reply,
     submit::{Submission, is_full},
 };
 
 /// Splits a batch, in order, into *runs*: transactions that can be forwarded together, or a single
 /// other call. Shed transactions do not end a run.
-pub(crate) fn runs(calls: Vec<Call>, is_allowed: impl Fn(&Call) -> bool) -> Vec<Vec<Call>> {
-    let is_batchable = |call: &Call| {
-        matches!(call.kind, Kind::Send(_) | Kind::Shed)
+pub(crate) fn runs(
+    calls: Vec<ClientCall>,
+    is_allowed: impl Fn(&ClientCall) -> bool,
+) -> Vec<Vec<ClientCall>> {
+    let is_batchable = |call: &ClientCall| {
+        matches!(call.kind, CallKind::Send(_) | CallKind::Shed)
             && &*call.method == "eth_sendRawTransaction"
-            && outbox::fits(call.id.as_deref(), &call.text)
+            && outbox::fits(call.id.as_deref(), &call.raw_json)
             && is_allowed(call)
     };
-    let nonce_slot = |call: &Call| match &call.kind {
-        Kind::Send(sent) => Some((sent.sender, sent.nonce)),
+    let nonce_slot = |call: &ClientCall| match &call.kind {
+        CallKind::Send(sent) => Some((sent.sender, sent.nonce)),
         _ => None,
     };
 
     // A run has each sender's nonce only once, because it is sent again after a lost answer. Two
     // copies of a transaction could then both take "already known" for their own success, and a
     // transaction would be refused because of its own replacement.
-    let may_join = |run: &[Call], call: &Call| {
+    let may_join = |run: &[ClientCall], call: &ClientCall| {
         let has_new_slot = || {
-            call.kind == Kind::Shed
+            call.kind == CallKind::Shed
                 || run
                     .iter()
                     .all(|other| nonce_slot(other) != nonce_slot(call))
@@ -45,7 +48,7 @@ pub(crate) fn runs(calls: Vec<Call>, is_allowed: impl Fn(&Call) -> bool) -> Vec<
         run.len() < MAX_CALLS && is_batchable(&run[0]) && is_batchable(call) && has_new_slot()
     };
 
-    let mut runs: Vec<Vec<Call>> = Vec::new();
+    let mut runs: Vec<Vec<ClientCall>> = Vec::new();
     for call in calls {
         match runs.last_mut() {
             Some(run) if may_join(run, &call) => run.push(call),
@@ -56,9 +59,9 @@ pub(crate) fn runs(calls: Vec<Call>, is_allowed: impl Fn(&Call) -> bool) -> Vec<
 }
 
 /// Sends a run of transactions, and returns their replies in order.
-pub(crate) async fn send(relay: &Relay, run: &[Call], seen: &HeadMark) -> Vec<Reply> {
+pub(crate) async fn send(relay: &Relay, run: &[ClientCall], seen: &HeadMark) -> Vec<Reply> {
     // Wait until other nodes have the transactions that a failed node had accepted.
-    relay.rescued().await;
+    relay.wait_for_failover().await;
 
     let mut sends = Vec::new();
     for share in split_by_node(relay, run) {
@@ -70,7 +73,7 @@ pub(crate) async fn send(relay: &Relay, run: &[Call], seen: &HeadMark) -> Vec<Re
 
             // Settle each retry at once, so that after one refusal the rest get no second call.
             for (index, submission, relayed) in refused_as_full {
-                let reply = submission.try_reserve(relayed, seen).await;
+                let reply = submission.retry_for_pool_reserve(relayed, seen).await;
                 admission::settle(&run[index], &reply);
                 replies.push((index, reply));
             }
@@ -80,7 +83,7 @@ pub(crate) async fn send(relay: &Relay, run: &[Call], seen: &HeadMark) -> Vec<Re
     let mut replies: Vec<_> = join_all(sends).await.into_iter().flatten().collect();
 
     for (index, call) in run.iter().enumerate() {
-        if call.kind == Kind::Shed {
+        if call.kind == CallKind::Shed {
             let refusal = Reply::refused(call.id.as_deref(), &admission::full().into());
             replies.push((index, refusal));
         }
@@ -94,7 +97,7 @@ pub(crate) async fn send(relay: &Relay, run: &[Call], seen: &HeadMark) -> Vec<Re
 }
 
 /// The transactions of a run that go to one node.
-struct NodeShare<'a> {
+struct NodeSubmissions<'a> {
     /// `None` while no node can be called.
     node: Option<Arc<Node>>,
     /// Each transaction with its index in the run.
@@ -102,27 +105,27 @@ struct NodeShare<'a> {
 }
 
 /// Groups the transactions of a run by the node that serves their sender.
-fn split_by_node<'a>(relay: &'a Relay, run: &'a [Call]) -> Vec<NodeShare<'a>> {
-    let mut shares: Vec<NodeShare<'a>> = Vec::new();
+fn split_by_node<'a>(relay: &'a Relay, run: &'a [ClientCall]) -> Vec<NodeSubmissions<'a>> {
+    let mut shares: Vec<NodeSubmissions<'a>> = Vec::new();
     for (index, call) in run.iter().enumerate() {
-        let Kind::Send(sent) = &call.kind else {
+        let CallKind::Send(sent) = &call.kind else {
             continue;
         };
         let node = relay.nodes.for_account(&sent.sender).into_iter().next();
         let submission = Submission::new(
             relay,
             call.id.as_deref(),
-            &call.text,
+            &call.raw_json,
             sent,
-            call.ticket.as_deref(),
+            call.in_flight_ticket.as_deref(),
         );
 
         let node_ptr = node.as_ref().map(Arc::as_ptr);
         let has_same_node =
-            |share: &&mut NodeShare<'a>| share.node.as_ref().map(Arc::as_ptr) == node_ptr;
+            |share: &&mut NodeSubmissions<'a>| share.node.as_ref().map(Arc::as_ptr) == node_ptr;
         match shares.iter_mut().find(has_same_node) {
             Some(share) => share.submissions.push((index, submission)),
-            None => shares.push(NodeShare {
+            None => shares.push(NodeSubmissions {
                 node,
                 submissions: vec![(index, submission)],
             }),
@@ -132,9 +135,9 @@ fn split_by_node<'a>(relay: &'a Relay, run: &'a [Call]) -> Vec<NodeShare<'a>> {
 }
 
 /// A transaction that found the pool full, with its index in the run and the node's refusal.
-type RefusedAsFull<'a> = (usize, Submission<'a>, Relayed);
+type RefusedAsFull<'a> = (usize, Submission<'a>, RelayOutcome);
 
-impl<'a> NodeShare<'a> {
+impl<'a> NodeSubmissions<'a> {
     /// Sends the transactions. Returns the final replies with their indexes in the run, and the
     /// transactions that found the pool full.
     async fn send(
@@ -145,8 +148,8 @@ impl<'a> NodeShare<'a> {
         let mut senders = BTreeSet::new();
         let mut calls = Vec::new();
         for (_, submission) in &self.submissions {
-            senders.insert(submission.sent.sender);
-            calls.push(submission.text.clone());
+            senders.insert(submission.transaction.sender);
+            calls.push(submission.raw_json.clone());
         }
 
         let outcomes = match &self.node {
@@ -166,9 +169,9 @@ impl<'a> NodeShare<'a> {
                     to_retry.push((index, submission, is_unconfirmed(&reply)));
                 }
                 Some(Ok(reply)) => {
-                    let relayed = Relayed {
+                    let relayed = RelayOutcome {
                         reply,
-                        node: self.node.clone(),
+                        answering_node: self.node.clone(),
                         may_have_arrived: false,
                     };
                     if is_full(&relayed.reply) {

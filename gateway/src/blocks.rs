@@ -10,8 +10,8 @@ use alloy_primitives::{Bloom, U64};
 use axolotl_common::head_mark::HeadMark;
 use axolotl_jsonrpc::{
     answers::AnswerBudget,
-    log_query::{Blocks, LogQuery},
-    notification::Notifier,
+    log_query::{LogQuery, LogQueryBlocks},
+    notification::NotificationEncoder,
     params::BlockParam,
     source::EventError,
 };
@@ -24,7 +24,7 @@ use tokio::{
 
 use crate::{
     call::request,
-    relay::{Relay, Route},
+    relay::{NodeSelection, Relay},
     reply::{Reply, items, log_index, logs_bloom},
 };
 
@@ -53,26 +53,26 @@ struct HeaderCache {
 /// Reads new blocks from the nodes.
 pub(crate) struct BlockReader {
     relay: Relay,
-    memory: Arc<AnswerBudget>,
+    answer_budget: Arc<AnswerBudget>,
     headers: Mutex<HeaderCache>,
     /// Whether a task follows the head.
-    is_following: Mutex<bool>,
+    is_following_head: Mutex<bool>,
 }
 
 impl BlockReader {
     pub(crate) fn new(relay: Relay, memory: Arc<AnswerBudget>) -> Arc<Self> {
         Arc::new(Self {
             relay,
-            memory,
+            answer_budget: memory,
             headers: Mutex::default(),
-            is_following: Mutex::default(),
+            is_following_head: Mutex::default(),
         })
     }
 
     /// Returns a receiver of new heads, and starts the task that polls for them unless it runs.
     pub(crate) fn follow_head(self: &Arc<Self>) -> watch::Receiver<HeadMark> {
-        let mut is_following = self.is_following.lock();
-        let heads = self.relay.nodes.follow_shown();
+        let mut is_following = self.is_following_head.lock();
+        let heads = self.relay.nodes.subscribe_to_head();
         if !std::mem::replace(&mut *is_following, true) {
             let reader = Arc::clone(self);
             tokio::spawn(async move { reader.poll_heads().await });
@@ -98,7 +98,7 @@ impl BlockReader {
             let reply = timeout(HEAD_TIMEOUT, self.relay.call(node, &poll, &next_head)).await;
             let head = reply.ok().and_then(|reply| reply.ok()?.head);
             if let Some(head) = head {
-                self.relay.nodes.show(node, head);
+                self.relay.nodes.record_answer_head(node, head);
             }
 
             // Poll again at once only if the gateway has accepted the new head as credible.
@@ -114,8 +114,8 @@ impl BlockReader {
     /// Returns whether the polling task has to continue. If not, the task is marked as stopped, so
     /// that the next waiting client starts a new task.
     fn is_head_wanted(&self) -> bool {
-        let mut is_following = self.is_following.lock();
-        *is_following = self.relay.nodes.has_followers();
+        let mut is_following = self.is_following_head.lock();
+        *is_following = self.relay.nodes.has_head_subscribers();
         *is_following
     }
 
@@ -156,7 +156,7 @@ impl BlockReader {
         query: &LogQuery,
         height: u64,
         after: Option<u64>,
-        out: &mut Notifier,
+        out: &mut NotificationEncoder,
     ) -> Result<(), EventError> {
         if !query.may_match(&self.header(height).await?.bloom) {
             return Ok(());
@@ -164,9 +164,12 @@ impl BlockReader {
 
         let block = BlockParam::Number(height);
         let reply = self
-            .read("eth_getLogs", query.to_json(Blocks::Range(block, block)))
+            .read(
+                "eth_getLogs",
+                query.to_json(LogQueryBlocks::Range(block, block)),
+            )
             .await?;
-        let answer = reply.collect(&self.memory).await?;
+        let answer = reply.collect(&self.answer_budget).await?;
 
         for log in items(&answer).ok_or(EventError::Unavailable)?? {
             if after.is_none() || log_index(log) > after {
@@ -180,7 +183,7 @@ impl BlockReader {
         let call = request("1", method, &json!([param]));
         let shown = self.relay.nodes.shown();
 
-        let reply = self.relay.relay(&call, &Route::Read, &shown).await;
+        let reply = self.relay.relay(&call, &NodeSelection::Read, &shown).await;
         if reply.status.is_success() {
             Ok(reply.successful()?)
         } else {

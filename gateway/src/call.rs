@@ -10,16 +10,16 @@ use alloy_eips::eip2718::Decodable2718;
 use alloy_primitives::{Address, B256, Bytes as Data, keccak256};
 use axolotl_common::json;
 use axolotl_jsonrpc::{
-    envelope::{self, Body},
+    envelope::{self, SingleOrBatch},
     error::RpcError,
-    methods::{FilterCall, Routing, routing},
+    methods::{FilterCall, MethodRouting, routing},
     params::Params,
 };
 use bytes::Bytes;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, value::RawValue};
 
-use crate::ticket::Ticket;
+use crate::ticket::InFlightTicket;
 
 /// Most calls in a batch that the gateway parses. A node refuses larger batches.
 const MAX_BATCH: usize = 1_000;
@@ -28,7 +28,7 @@ const MAX_PARAMS: usize = 8;
 
 /// A signed transaction that a client sends.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Sent {
+pub(crate) struct TransactionIdentity {
     pub(crate) hash: B256,
     pub(crate) sender: Address,
     pub(crate) nonce: u64,
@@ -36,7 +36,7 @@ pub(crate) struct Sent {
 
 /// What has to be done with a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum CallKind {
     /// Any node may answer it, and another one if the first does not.
     Read,
     /// A search by address: not every node has the index.
@@ -49,9 +49,9 @@ pub(crate) enum Kind {
     /// A send that is refused because of overload.
     Shed,
     /// `eth_sendRawTransaction`, admitted.
-    Send(Sent),
+    Send(TransactionIdentity),
     /// `eth_sendRawTransactionSync`, admitted.
-    SendAndWait(Sent),
+    SendAndWait(TransactionIdentity),
     /// An unknown call that submits something, and so is not repeated.
     Once,
     /// A read of old state, which only some nodes may have.
@@ -84,54 +84,57 @@ pub(crate) enum Kind {
 
 /// One call of a client.
 #[derive(Clone, Debug)]
-pub(crate) struct Call {
+pub(crate) struct ClientCall {
     /// The call as it was sent.
-    pub(crate) text: Bytes,
+    pub(crate) raw_json: Bytes,
     /// `id` as it was sent; `None` for a notification.
     pub(crate) id: Option<Box<str>>,
     pub(crate) method: Box<str>,
     /// Parameters as they were sent: `[]` where there are none.
     pub(crate) params: Box<str>,
-    pub(crate) kind: Kind,
+    pub(crate) kind: CallKind,
     /// Held by an admitted send.
-    pub(crate) ticket: Option<Arc<Ticket>>,
+    pub(crate) in_flight_ticket: Option<Arc<InFlightTicket>>,
 }
 
-impl Call {
+impl ClientCall {
     /// Returns a call that the gateway makes in place of a client's.
     pub(crate) fn new(id: &str, method: &str, params: &Value) -> Self {
         let text = request(id, method, params);
         let params = params.to_string();
         Self {
-            text,
+            raw_json: text,
             id: Some(id.into()),
             method: method.into(),
-            kind: Kind::of(method, &params).unwrap_or(Kind::Read),
+            kind: CallKind::of(method, &params).unwrap_or(CallKind::Read),
             params: params.into(),
-            ticket: None,
+            in_flight_ticket: None,
         }
     }
 
     /// Reads a call, which is a slice of `body`.
     fn read(body: &Bytes, raw: &RawValue) -> Self {
-        let envelope::Call { id, content } = envelope::Call::read(raw);
+        let envelope::ParsedRpcCall {
+            id,
+            method_and_params: content,
+        } = envelope::ParsedRpcCall::read(raw);
         let (kind, method, params) = match content {
             Ok((method, params)) => {
                 let params = params
                     .map(RawValue::get)
                     .filter(|text| *text != "null")
                     .unwrap_or("[]");
-                let kind = Kind::of(&method, params).unwrap_or(Kind::Read);
+                let kind = CallKind::of(&method, params).unwrap_or(CallKind::Read);
                 (kind, method.into(), params)
             }
-            Err(error) => (Kind::Invalid(error), Box::default(), "[]"),
+            Err(error) => (CallKind::Invalid(error), Box::default(), "[]"),
         };
         Self {
-            text: body.slice_ref(raw.get().as_bytes()),
+            raw_json: body.slice_ref(raw.get().as_bytes()),
             id: id.map(Into::into),
             method,
             params: params.into(),
-            ticket: None,
+            in_flight_ticket: None,
             kind,
         }
     }
@@ -146,7 +149,7 @@ impl Call {
     /// Returns the account whose nonce the call reads, if it reads one.
     pub(crate) fn nonce_account(&self) -> Option<Address> {
         match routing(&self.method) {
-            Some(Routing::Nonce) => param(&self.params, 0),
+            Some(MethodRouting::Nonce) => param(&self.params, 0),
             _ => None,
         }
     }
@@ -160,13 +163,13 @@ impl Call {
 /// Decodes one parameter. The others are only skipped, so that no JSON tree is built from a
 /// client's input.
 fn param<'a, T: Deserialize<'a>>(params: &'a str, index: usize) -> Option<T> {
-    let Body::Batch(list) = envelope::parse(params.as_bytes(), MAX_PARAMS).ok()? else {
+    let SingleOrBatch::Batch(list) = envelope::parse(params.as_bytes(), MAX_PARAMS).ok()? else {
         return None;
     };
     serde_json::from_str(list.get(index)?.get()).ok()
 }
 
-impl Kind {
+impl CallKind {
     /// Classifies a call. Returns `None` for invalid parameters, which any node can report.
     fn of(method: &str, params: &str) -> Option<Self> {
         #[derive(Deserialize)]
@@ -204,25 +207,27 @@ impl Kind {
         };
 
         Some(match routing {
-            Routing::Any if method == "eth_syncing" => Self::Syncing,
-            Routing::Any => Self::Read,
-            Routing::State { block } => state_read(block),
-            Routing::Replay => Self::History,
-            Routing::AddressIndex => Self::ByAddress,
-            Routing::Send => signed(false)?,
-            Routing::SendAndWait => signed(true)?,
-            Routing::Nonce if param(params, 1) != Some("pending") => state_read(1),
-            Routing::Nonce => Self::NextNonce(param(params, 0)?),
-            Routing::PoolOfAccount => Self::OfAccount(param(params, 0)?),
-            Routing::Fill => Self::NextNonce(param::<Unsigned>(params, 0)?.from),
-            Routing::Pool => Self::Pool,
-            Routing::Transaction => Self::Transaction(param(params, 0)?),
-            Routing::Receipt => Self::Receipt(param(params, 0)?),
-            Routing::Filter(call) => Self::Filter(call),
-            Routing::Subscribe => Self::Subscribe,
-            Routing::Unsubscribe => Self::Unsubscribe,
-            Routing::Signer => Self::Accounts,
-            Routing::Sync => Self::Sync(keccak256(param::<&str>(params, 1).unwrap_or_default())),
+            MethodRouting::Any if method == "eth_syncing" => Self::Syncing,
+            MethodRouting::Any => Self::Read,
+            MethodRouting::State { block } => state_read(block),
+            MethodRouting::Replay => Self::History,
+            MethodRouting::AddressIndex => Self::ByAddress,
+            MethodRouting::Send => signed(false)?,
+            MethodRouting::SendAndWait => signed(true)?,
+            MethodRouting::Nonce if param(params, 1) != Some("pending") => state_read(1),
+            MethodRouting::Nonce => Self::NextNonce(param(params, 0)?),
+            MethodRouting::PoolOfAccount => Self::OfAccount(param(params, 0)?),
+            MethodRouting::Fill => Self::NextNonce(param::<Unsigned>(params, 0)?.from),
+            MethodRouting::Pool => Self::Pool,
+            MethodRouting::Transaction => Self::Transaction(param(params, 0)?),
+            MethodRouting::Receipt => Self::Receipt(param(params, 0)?),
+            MethodRouting::Filter(call) => Self::Filter(call),
+            MethodRouting::Subscribe => Self::Subscribe,
+            MethodRouting::Unsubscribe => Self::Unsubscribe,
+            MethodRouting::Signer => Self::Accounts,
+            MethodRouting::Sync => {
+                Self::Sync(keccak256(param::<&str>(params, 1).unwrap_or_default()))
+            }
         })
     }
 
@@ -230,7 +235,7 @@ impl Kind {
     /// [`Self::Read`], because any node can report that error.
     pub(crate) fn recover_sender(&mut self) {
         if let Self::Signed { tx, awaits_receipt } = self {
-            *self = match Sent::recover(tx) {
+            *self = match TransactionIdentity::recover(tx) {
                 Some(sent) if *awaits_receipt => Self::SendAndWait(sent),
                 Some(sent) => Self::Send(sent),
                 None => Self::Read,
@@ -255,7 +260,7 @@ impl Kind {
     }
 }
 
-impl Sent {
+impl TransactionIdentity {
     /// Reads a raw transaction; `None` when no node would take it.
     pub(crate) fn read(raw: &[u8]) -> Option<Self> {
         Self::recover(&TxEnvelope::decode_2718_exact(raw).ok()?)
@@ -277,26 +282,26 @@ pub(crate) fn request(id: &str, method: &str, params: &Value) -> Bytes {
 }
 
 /// The calls of a body.
-pub(crate) enum Calls {
-    One(Box<Call>),
-    Batch(Vec<Call>),
+pub(crate) enum RequestCalls {
+    One(Box<ClientCall>),
+    Batch(Vec<ClientCall>),
     /// A body that cannot be parsed. A node reports what is wrong with it.
     Unreadable,
 }
 
-impl Calls {
+impl RequestCalls {
     /// Reads a body.
     pub(crate) fn read(body: &Bytes) -> Self {
-        let read = |raw| Call::read(body, raw);
+        let read = |raw| ClientCall::read(body, raw);
         match envelope::parse(body, MAX_BATCH) {
-            Ok(Body::Single(call)) => Self::One(read(call).into()),
-            Ok(Body::Batch(calls)) => Self::Batch(calls.into_iter().map(read).collect()),
+            Ok(SingleOrBatch::Single(call)) => Self::One(read(call).into()),
+            Ok(SingleOrBatch::Batch(calls)) => Self::Batch(calls.into_iter().map(read).collect()),
             Err(_) => Self::Unreadable,
         }
     }
 
     /// Returns the calls that could be read.
-    pub(crate) fn as_mut_slice(&mut self) -> &mut [Call] {
+    pub(crate) fn as_mut_slice(&mut self) -> &mut [ClientCall] {
         match self {
             Self::One(call) => std::slice::from_mut(call),
             Self::Batch(calls) => calls,
@@ -309,8 +314,8 @@ impl Calls {
 mod tests {
     use super::*;
 
-    fn kind(method: &str, params: &str) -> Kind {
-        let mut kind = Kind::of(method, params).unwrap_or(Kind::Read);
+    fn kind(method: &str, params: &str) -> CallKind {
+        let mut kind = CallKind::of(method, params).unwrap_or(CallKind::Read);
         kind.recover_sender();
         kind
     }
@@ -319,7 +324,7 @@ mod tests {
     fn calls_are_classified_by_method_and_parameters() {
         // The transfer of the README, signed by the last development account.
         let raw = "0x02f874821e6180843b9aca0084b2d05e0082520894f39fd6e51aad88f6f4ce6ab8827279cfffb92266880de0b6b3a764000080c001a023a336962989dfee013c5b6955db2219c44096e69f6efc58a515c17de59e403fa01092af40f3f39661b42f00472afb3211626c8e779be0392c0b8be5cb3fdd3b28";
-        let Kind::Send(sent) = kind("eth_sendRawTransaction", &format!("[\"{raw}\"]")) else {
+        let CallKind::Send(sent) = kind("eth_sendRawTransaction", &format!("[\"{raw}\"]")) else {
             panic!("not seen");
         };
         let (sender, hash) = (sent.sender.to_string(), sent.hash.to_string());
@@ -332,34 +337,38 @@ mod tests {
 
         let account = "\"0x70997970C51812dc3A010C7d01b50e0d17dc79C8\"";
         let nonce = |block: &str| kind("eth_getTransactionCount", &format!("[{account}{block}]"));
-        assert!(matches!(nonce(",\"pending\""), Kind::NextNonce(_)));
+        assert!(matches!(nonce(",\"pending\""), CallKind::NextNonce(_)));
         for other in ["", ",\"latest\"", ",null"] {
-            assert_eq!(nonce(other), Kind::Read, "{other}");
+            assert_eq!(nonce(other), CallKind::Read, "{other}");
         }
         for (method, params, expected) in [
-            ("eth_blockNumber", "[]", Kind::Read),
-            ("axolotl_status", "[]", Kind::Read),
-            ("axolotl_status", "[true]", Kind::OfAccount(Address::ZERO)),
+            ("eth_blockNumber", "[]", CallKind::Read),
+            ("axolotl_status", "[]", CallKind::Read),
+            (
+                "axolotl_status",
+                "[true]",
+                CallKind::OfAccount(Address::ZERO),
+            ),
             (
                 "axolotl_approveChange",
                 "[]",
-                Kind::OfAccount(Address::ZERO),
+                CallKind::OfAccount(Address::ZERO),
             ),
-            ("eth_sendRawTransaction", "[\"0x12\"]", Kind::Read),
-            ("eth_sendRawTransaction", "{}", Kind::Read),
-            ("eth_sendRawTransactionSync", "[]", Kind::Read),
-            ("eth_sendBundle", "[]", Kind::Once),
-            ("eth_call", r#"[{},"latest"]"#, Kind::Read),
-            ("eth_call", r#"[{},"0x1"]"#, Kind::History),
-            ("eth_getStorageAt", r#"["0x","0x1",{}]"#, Kind::History),
-            ("eth_getTransactionReceipt", "[\"0x12\"]", Kind::Read),
+            ("eth_sendRawTransaction", "[\"0x12\"]", CallKind::Read),
+            ("eth_sendRawTransaction", "{}", CallKind::Read),
+            ("eth_sendRawTransactionSync", "[]", CallKind::Read),
+            ("eth_sendBundle", "[]", CallKind::Once),
+            ("eth_call", r#"[{},"latest"]"#, CallKind::Read),
+            ("eth_call", r#"[{},"0x1"]"#, CallKind::History),
+            ("eth_getStorageAt", r#"["0x","0x1",{}]"#, CallKind::History),
+            ("eth_getTransactionReceipt", "[\"0x12\"]", CallKind::Read),
             (
                 "eth_getFilterChanges",
                 "[]",
-                Kind::Filter(FilterCall::Changes),
+                CallKind::Filter(FilterCall::Changes),
             ),
-            ("eth_accounts", "[]", Kind::Accounts),
-            ("eth_subscribe", "[]", Kind::Subscribe),
+            ("eth_accounts", "[]", CallKind::Accounts),
+            ("eth_subscribe", "[]", CallKind::Subscribe),
         ] {
             assert_eq!(kind(method, params), expected, "{method} {params}");
         }
@@ -367,10 +376,11 @@ mod tests {
 
     #[test]
     fn a_body_is_split_into_calls_unless_it_is_malformed_or_too_long() {
-        let count = |body: &str| match Calls::read(&Bytes::copy_from_slice(body.as_bytes())) {
-            Calls::One(call) => (1, call.id.map(String::from)),
-            Calls::Batch(calls) => (100 + calls.len(), None),
-            Calls::Unreadable => (0, None),
+        let count = |body: &str| match RequestCalls::read(&Bytes::copy_from_slice(body.as_bytes()))
+        {
+            RequestCalls::One(call) => (1, call.id.map(String::from)),
+            RequestCalls::Batch(calls) => (100 + calls.len(), None),
+            RequestCalls::Unreadable => (0, None),
         };
         assert_eq!(
             count(r#"{"id":null,"method":"a"}"#),

@@ -16,9 +16,9 @@ use axolotl_common::{
 };
 use axolotl_jsonrpc::{error::ErrorKind, merged::MERGED_HEADER};
 use axolotl_service::{
-    http_client::{self, ServerFault, Trust, read_body},
+    http_client::{self, ServerTlsFault, TlsTrust, read_body},
     prefer::{MINIMAL, PREFER_HEADER},
-    registry_urls::{RegistryUrls, Retry, SendError},
+    registry_urls::{RegistrySendError, RegistryUrls, ReplicaRetryPolicy},
     request_id::{REQUEST_ID_HEADER, RequestId},
     rpc_access::{TokenFile, TokenFileFault, read_plain_token},
 };
@@ -33,9 +33,9 @@ use tokio::sync::Notify;
 
 use crate::{
     call::request,
-    feed::{FEED_TIMEOUT, FEED_TYPE, Feed},
+    feed::{FEED_TIMEOUT, FEED_TYPE, ServerFeed},
     nodes::Node,
-    reply::{Reply, Silence},
+    reply::{NoAnswerReason, Reply},
 };
 
 /// Connections to one node that are kept open while nobody uses them.
@@ -96,7 +96,7 @@ pub(crate) enum StatusError {
     #[error("{}", http_client::root_cause(.0))]
     Http(#[from] reqwest::Error),
     #[error(transparent)]
-    Send(#[from] SendError),
+    Send(#[from] RegistrySendError),
     #[error("{url} returned {status}")]
     Failed { url: String, status: StatusCode },
     #[error("its response exceeds {MAX_STATUS_BYTES} bytes")]
@@ -111,7 +111,7 @@ impl StatusError {
     pub(crate) fn explain(&self, token: &str) -> String {
         match self {
             Self::Unauthorized => format!("it requires a token; set {token} to a file with it"),
-            Self::Http(error) | Self::Send(SendError::Http(error)) if ServerFault::behind(error) == Some(ServerFault::OtherCa) => {
+            Self::Http(error) | Self::Send(RegistrySendError::Http(error)) if ServerTlsFault::from_error_chain(error) == Some(ServerTlsFault::OtherCa) => {
                 "its TLS certificate is from a CA that is not trusted here; put the registry's current ca.pem and the CA of the \
                  nodes' certificates into CA_FILE, and restart the gateway".to_owned()
             }
@@ -151,9 +151,9 @@ pub(crate) fn batch_of(calls: &[Bytes]) -> Bytes {
 /// Returns the outcome of each call of a batch, and the error code if the batch was refused as a
 /// whole.
 pub(crate) async fn unbatch(
-    outcome: Result<Reply, Silence>,
+    outcome: Result<Reply, NoAnswerReason>,
     calls: &[Bytes],
-) -> (Vec<Result<Reply, Silence>>, Option<i64>) {
+) -> (Vec<Result<Reply, NoAnswerReason>>, Option<i64>) {
     let reply = match outcome {
         Ok(reply) => reply.prefetch().await,
         Err(silence) => return (calls.iter().map(|_| Err(silence.clone())).collect(), None),
@@ -163,7 +163,7 @@ pub(crate) async fn unbatch(
     }
 
     // The reply has no member for each call, so every call gets the failure of the whole batch.
-    let failed = |_| reply.failure_for_member().ok_or(Silence::Unreadable);
+    let failed = |_| reply.failure_for_member().ok_or(NoAnswerReason::Unreadable);
     let code = reply.refusal().map(|refusal| refusal.code);
     (calls.iter().map(failed).collect(), code)
 }
@@ -181,7 +181,7 @@ async fn read_status<T: DeserializeOwned>(response: Response) -> Result<T, Statu
 pub(crate) type CachedList = Option<(HeaderValue, NodeList)>;
 
 /// The result of asking a node for its status.
-pub(crate) enum Probe {
+pub(crate) enum NodeProbeResult {
     /// The node can be called at this address.
     Synced {
         address: String,
@@ -199,7 +199,7 @@ pub(crate) enum Probe {
 }
 
 /// The kind of a request to a node, which determines its headers and its timeout.
-enum Purpose {
+enum NodeRequestKind {
     /// An ordinary request.
     Plain,
     /// Reads of several clients in one batch.
@@ -212,21 +212,21 @@ enum Purpose {
 
 /// The HTTP client, and the chain that it is bound to.
 #[derive(Debug)]
-pub(crate) struct Client {
-    http: reqwest::Client,
+pub(crate) struct GatewayHttpClient {
+    node_http: reqwest::Client,
     /// A separate client for the registry, so that no node can impersonate the registry.
-    registry: reqwest::Client,
+    registry_http: reqwest::Client,
     node_token: Option<TokenFile>,
     /// Set from disk, or by the first node that answers.
-    genesis: OnceLock<Hash>,
+    genesis_hash: OnceLock<Hash>,
     chain_id: OnceLock<u64>,
     is_development: OnceLock<bool>,
     origin: OnceLock<Origin>,
 }
 
-impl Client {
+impl GatewayHttpClient {
     pub(crate) fn new(
-        trust: Trust,
+        trust: TlsTrust,
         node_token: Option<TokenFile>,
         genesis: Option<Hash>,
     ) -> reqwest::Result<Self> {
@@ -240,10 +240,10 @@ impl Client {
                 .build()
         };
         Ok(Self {
-            http: build_client(trust.clone())?,
-            registry: build_client(trust.for_registry())?,
+            node_http: build_client(trust.clone())?,
+            registry_http: build_client(trust.for_registry())?,
             node_token,
-            genesis: genesis.map(OnceLock::from).unwrap_or_default(),
+            genesis_hash: genesis.map(OnceLock::from).unwrap_or_default(),
             chain_id: OnceLock::new(),
             is_development: OnceLock::new(),
             origin: OnceLock::new(),
@@ -252,7 +252,7 @@ impl Client {
 
     /// Returns the pinned genesis hash.
     pub(crate) fn genesis(&self) -> Option<Hash> {
-        self.genesis.get().copied()
+        self.genesis_hash.get().copied()
     }
 
     /// Returns the id of the chain; 0 until a node has answered.
@@ -278,7 +278,7 @@ impl Client {
 
     fn post(&self, address: &str, body: Bytes) -> RequestBuilder {
         let request = self
-            .http
+            .node_http
             .post(address)
             .header(CONTENT_TYPE, "application/json")
             .body(body);
@@ -295,8 +295,8 @@ impl Client {
         body: &Bytes,
         seen: &HeadMark,
         id: Option<&RequestId>,
-    ) -> impl Future<Output = Result<Reply, Silence>> {
-        self.exchange(node, body, seen, id, Purpose::Plain)
+    ) -> impl Future<Output = Result<Reply, NoAnswerReason>> {
+        self.exchange(node, body, seen, id, NodeRequestKind::Plain)
     }
 
     /// As [`Self::call`], in the name of one client.
@@ -307,8 +307,8 @@ impl Client {
         body: &Bytes,
         seen: &HeadMark,
         id: Option<&RequestId>,
-    ) -> impl Future<Output = Result<Reply, Silence>> {
-        self.exchange(node, body, seen, id, Purpose::ForClient(client))
+    ) -> impl Future<Output = Result<Reply, NoAnswerReason>> {
+        self.exchange(node, body, seen, id, NodeRequestKind::ForClient(client))
     }
 
     /// As [`Self::call`], for a follower's request, whose answer may take long to pass through.
@@ -318,8 +318,9 @@ impl Client {
         body: &Bytes,
         seen: &HeadMark,
         id: Option<&RequestId>,
-    ) -> Result<Reply, Silence> {
-        self.exchange(node, body, seen, id, Purpose::Sync).await
+    ) -> Result<Reply, NoAnswerReason> {
+        self.exchange(node, body, seen, id, NodeRequestKind::Sync)
+            .await
     }
 
     async fn exchange(
@@ -328,9 +329,9 @@ impl Client {
         body: &Bytes,
         seen: &HeadMark,
         id: Option<&RequestId>,
-        purpose: Purpose,
-    ) -> Result<Reply, Silence> {
-        let address = node.address().ok_or(Silence::Lost)?;
+        purpose: NodeRequestKind,
+    ) -> Result<Reply, NoAnswerReason> {
+        let address = node.address().ok_or(NoAnswerReason::Lost)?;
         let _call_in_flight = node.begin_call();
 
         let mut request = self
@@ -339,16 +340,16 @@ impl Client {
         if let Some(id) = id {
             request = request.header(REQUEST_ID_HEADER, id.as_str());
         }
-        if matches!(purpose, Purpose::MergedReads) {
+        if matches!(purpose, NodeRequestKind::MergedReads) {
             request = request.header(MERGED_HEADER, "1");
         }
-        if matches!(purpose, Purpose::Sync) {
+        if matches!(purpose, NodeRequestKind::Sync) {
             request = request.timeout(SYNC_ANSWER_TIMEOUT);
         }
 
         let client = match purpose {
-            Purpose::ForClient(client) => client,
-            Purpose::Plain | Purpose::MergedReads | Purpose::Sync => {
+            NodeRequestKind::ForClient(client) => client,
+            NodeRequestKind::Plain | NodeRequestKind::MergedReads | NodeRequestKind::Sync => {
                 ClientPath::default().unnamed_clients()
             }
         };
@@ -359,13 +360,13 @@ impl Client {
             biased;
             reply = answer => reply.map_err(Arc::new)?,
             // The watch task detects a hung node. Give up then, so that the call can fail over.
-            () = node.lost() => return Err(Silence::Lost),
+            () = node.lost() => return Err(NoAnswerReason::Lost),
         };
 
         if let Some((head, genesis)) = reply.head.zip(self.genesis())
             && !head.is_of_chain(&genesis)
         {
-            return Err(Silence::OtherChain);
+            return Err(NoAnswerReason::OtherChain);
         }
 
         if reply.status.is_success() {
@@ -382,7 +383,7 @@ impl Client {
         calls: &[Bytes],
         seen: &HeadMark,
         id: Option<&RequestId>,
-    ) -> Vec<Result<Reply, Silence>> {
+    ) -> Vec<Result<Reply, NoAnswerReason>> {
         if calls.len() > 1 {
             match unbatch(self.call(node, &batch_of(calls), seen, id).await, calls).await {
                 // The node has a lower limit on batches, and has executed nothing. Send it the
@@ -406,49 +407,55 @@ impl Client {
         calls: &[Bytes],
         seen: &HeadMark,
         id: Option<&RequestId>,
-    ) -> Vec<Result<Reply, Silence>> {
+    ) -> Vec<Result<Reply, NoAnswerReason>> {
         let outcome = self
-            .exchange(node, &batch_of(calls), seen, id, Purpose::MergedReads)
+            .exchange(
+                node,
+                &batch_of(calls),
+                seen,
+                id,
+                NodeRequestKind::MergedReads,
+            )
             .await;
         let (outcomes, _) = unbatch(outcome, calls).await;
         outcomes
     }
 
     /// Asks a node for its status.
-    pub(crate) async fn probe(&self, node: &Node) -> Probe {
-        let mut outcome = Probe::Unavailable;
-        for address in &node.place.urls {
+    pub(crate) async fn probe(&self, node: &Node) -> NodeProbeResult {
+        let mut outcome = NodeProbeResult::Unavailable;
+        for address in &node.endpoints.urls {
             let body = request("1", "axolotl_status", &serde_json::json!([]));
             let (status, lanes) = match fetch_status(self.post(address, body)).await {
                 Ok(answer) => answer,
                 Err(StatusError::Http(error))
                     if error.is_timeout() && has_just_answered(node, address) =>
                 {
-                    return Probe::Busy;
+                    return NodeProbeResult::Busy;
                 }
                 Err(error) => {
-                    outcome = Probe::Failed(error);
+                    outcome = NodeProbeResult::Failed(error);
                     continue;
                 }
             };
 
             // The port may have been taken over by another node, or by this gateway.
-            let expected_peer_id = node.place.peer_id.as_ref();
+            let expected_peer_id = node.endpoints.peer_id.as_ref();
             if expected_peer_id.is_some_and(|peer_id| *peer_id != status.peer_id) {
                 continue;
             }
 
             if status.syncing {
-                return Probe::Unavailable;
+                return NodeProbeResult::Unavailable;
             }
             let Some(genesis) = status.genesis_hash else {
-                return Probe::Unavailable;
+                return NodeProbeResult::Unavailable;
             };
 
             // The first node that answers pins the chain, unless the hash was loaded from disk.
-            let pinned_genesis = *self.genesis.get_or_init(|| genesis);
+            let pinned_genesis = *self.genesis_hash.get_or_init(|| genesis);
             if pinned_genesis != genesis {
-                return Probe::OtherChain(genesis);
+                return NodeProbeResult::OtherChain(genesis);
             }
 
             if let Some(id) = status.chain_id {
@@ -459,8 +466,8 @@ impl Client {
             self.origin.get_or_init(|| status.origin);
 
             node.lanes.set_open(lanes);
-            node.set_oldest(status.oldest_block, status.origin);
-            return Probe::Synced {
+            node.set_oldest_height(status.oldest_block, status.origin);
+            return NodeProbeResult::Synced {
                 address: address.clone(),
                 head: HeadMark::new(&genesis, status.epoch, status.height),
                 is_ready: status.ready,
@@ -471,7 +478,7 @@ impl Client {
 
     /// Opens the status feed of a callable node. The feed records the node's head, and ends as soon
     /// as the node is not ready.
-    pub(crate) fn node_feed(&self, node: &Arc<Node>, ended: Arc<Notify>) -> Option<Feed> {
+    pub(crate) fn node_feed(&self, node: &Arc<Node>, ended: Arc<Notify>) -> Option<ServerFeed> {
         let address = node.address()?;
         let genesis = self.genesis()?;
 
@@ -488,17 +495,17 @@ impl Client {
                 return false;
             };
 
-            let expected_peer_id = node.place.peer_id.as_ref();
+            let expected_peer_id = node.endpoints.peer_id.as_ref();
             let is_same_node = expected_peer_id.is_none_or(|peer_id| *peer_id == status.peer_id)
                 && status.genesis_hash == Some(genesis);
             let is_usable = is_same_node && status.ready && !status.syncing;
             if is_usable {
-                node.set_oldest(status.oldest_block, status.origin);
+                node.set_oldest_height(status.oldest_block, status.origin);
                 node.note_head(HeadMark::new(&genesis, status.epoch, status.height));
             }
             is_usable
         };
-        Some(Feed::open(
+        Some(ServerFeed::open(
             async { response.await.ok() },
             accept_line,
             ended,
@@ -512,9 +519,9 @@ impl Client {
         token_file: Option<&Path>,
         tag: HeaderValue,
         ended: Arc<Notify>,
-    ) -> Option<Feed> {
+    ) -> Option<ServerFeed> {
         let token = token_file.map(read_plain_token).transpose().ok()?;
-        let http = self.registry.clone();
+        let http = self.registry_http.clone();
         let urls = urls.clone();
 
         let request = move |url: &str| {
@@ -530,10 +537,12 @@ impl Client {
             }
         };
         let response = async move {
-            let sent = urls.send(Retry::Never, STATUS_TIMEOUT, request).await;
+            let sent = urls
+                .send(ReplicaRetryPolicy::Never, STATUS_TIMEOUT, request)
+                .await;
             sent.ok().map(|(_, response)| response)
         };
-        Some(Feed::open(response, |_| false, ended))
+        Some(ServerFeed::open(response, |_| false, ended))
     }
 
     /// Asks one replica of the registry for its status. After a failure, the next poll asks the
@@ -550,7 +559,7 @@ impl Client {
         let token = token_file.map(read_plain_token).transpose()?;
 
         let request = |url: &str| {
-            let request = self.registry.get(format!("{url}/status"));
+            let request = self.registry_http.get(format!("{url}/status"));
             let mut request = request
                 .header(PREFER_HEADER, MINIMAL)
                 .timeout(STATUS_TIMEOUT);
@@ -563,7 +572,9 @@ impl Client {
             }
         };
 
-        let (url, response) = urls.send(Retry::Never, STATUS_TIMEOUT, request).await?;
+        let (url, response) = urls
+            .send(ReplicaRetryPolicy::Never, STATUS_TIMEOUT, request)
+            .await?;
         let url = url.to_string();
         let status = response.status();
         if status.is_server_error() {

@@ -11,21 +11,24 @@ use std::{
 use axolotl_common::tokens::ca_hash_in;
 use axolotl_old_chain::ChainCopy;
 use axolotl_service::{
-    http_client::Trust,
+    http_client::TlsTrust,
     http_url,
-    origins::Origins,
-    outbound::{Outbound, ProxyUrl},
-    refusals::Refusals,
+    origins::AllowedOrigins,
+    outbound::{ProxySettings, ProxyUrl},
+    refusals::RefusalRecorder,
     registry_urls::RegistryUrls,
     rpc_access::{
-        AllowedMethods, ExpectedClaims, Exposure, JwtIssuer, Republishing, RpcAccess, TokenFile,
+        AllowedMethods, ChainExposure, ExpectedClaims, JwtIssuer, RepublishingWarning, RpcAccess,
+        TokenFile,
     },
     telemetry::{LogFormat, parse_filter},
     tls::ServerTls,
 };
 use axolotl_settings::{
-    Faults, Role, Service, Sources,
-    marks::{Chart, Input, NonEmpty, Secret, Security, Unused},
+    ConfigurationFaults, Role, Service, SettingSources,
+    marks::{
+        HelmValueMark, InputFileMark, NonEmptyMark, SecretMark, SecurityMark, UnusedByLauncherMark,
+    },
     path::is_pipe,
     value,
 };
@@ -36,10 +39,10 @@ use reqwest::Url;
 const DEFAULT_REGISTRY_URL: &str = "http://127.0.0.1:9090";
 /// Requests for receipts wait this long at most.
 pub const MAX_RECEIPT_DELAY: Duration = Duration::from_secs(5);
-const DEV_ACCOUNTS: [(&str, DevAccounts); 3] = [
-    ("auto", DevAccounts::Auto),
-    ("always", DevAccounts::Always),
-    ("never", DevAccounts::Never),
+const DEV_ACCOUNTS: [(&str, DevAccountsMode); 3] = [
+    ("auto", DevAccountsMode::Auto),
+    ("always", DevAccountsMode::Always),
+    ("never", DevAccountsMode::Never),
 ];
 
 /// Arguments of `axolotl gateway`.
@@ -52,7 +55,7 @@ pub struct GatewayArgs {
         default_value_t = 8545,
         value_name = "PORT"
     )]
-    #[arg(value_parser = value::port(), add = Chart(""))]
+    #[arg(value_parser = value::port(), add = HelmValueMark(""))]
     pub port: u16,
     /// Address to listen on; 0.0.0.0 inside a container.
     #[arg(
@@ -61,11 +64,11 @@ pub struct GatewayArgs {
         default_value = "127.0.0.1",
         value_name = "ADDR"
     )]
-    #[arg(value_parser = value::ip(), add = Unused::LISTENER)]
+    #[arg(value_parser = value::ip(), add = UnusedByLauncherMark::LISTENER)]
     pub bind_addr: IpAddr,
     /// Registry URL for node discovery, or those of its replicas, comma-separated [default: http://127.0.0.1:9090, unless --nodes is set].
     #[arg(long, env = "REGISTRY_URL", value_name = "URL")]
-    #[arg(add = Unused::WIRING, add = Chart("registry.service.clusterIP"))]
+    #[arg(add = UnusedByLauncherMark::WIRING, add = HelmValueMark("registry.service.clusterIP"))]
     pub registry_url: Option<RegistryUrls>,
     /// Comma-separated JSON-RPC URLs of nodes, for use without a registry.
     #[arg(
@@ -74,15 +77,15 @@ pub struct GatewayArgs {
         value_delimiter = ',',
         value_name = "URLS"
     )]
-    #[arg(add = Unused::WIRING)]
+    #[arg(add = UnusedByLauncherMark::WIRING)]
     pub nodes: Vec<String>,
     /// Where the blocks before the genesis are: the directory of `axolotl genesis import --history`, or the JSON-RPC URL of a
     /// gateway that has it, or of a frozen node of the old chain.
-    #[arg(long, env = "HISTORY_URL", value_name = "URL", add = Secret)]
+    #[arg(long, env = "HISTORY_URL", value_name = "URL", add = SecretMark)]
     #[arg(value_parser = value::expecting(HistoryUrl::EXPECTED, HistoryUrl::parse))]
     pub history_url: Option<HistoryUrl>,
     /// HTTP proxy for calls to HISTORY_URL, such as http://NAME:PASSWORD@proxy:3128. No other traffic uses it.
-    #[arg(long, env = "OUTBOUND_PROXY", value_name = "URL", add = Secret)]
+    #[arg(long, env = "OUTBOUND_PROXY", value_name = "URL", add = SecretMark)]
     pub outbound_proxy: Option<ProxyUrl>,
     /// Hosts, domains and networks that are reached without OUTBOUND_PROXY, comma-separated.
     #[arg(long, env = "NO_PROXY", value_name = "HOSTS")]
@@ -102,16 +105,16 @@ pub struct GatewayArgs {
     pub rpc_max_logs: Option<usize>,
     /// Directory in which the gateway keeps its chain's genesis hash and node list across restarts; unset: in memory only.
     #[arg(long, env = "GATEWAY_DATA_DIR", value_name = "DIR")]
-    #[arg(add = Unused::DIRECTORY, add = Chart(""))]
+    #[arg(add = UnusedByLauncherMark::DIRECTORY, add = HelmValueMark(""))]
     pub data_dir: Option<PathBuf>,
     /// Allowed CORS origins, comma-separated: `local` (this machine), origins such as https://app.example, `*` (all) or
     /// `none`. Browser wallets are always allowed.
-    #[arg(long, env = "RPC_CORS", default_value = "local", value_name = "ORIGINS", add = Security)]
-    pub rpc_cors: Origins,
+    #[arg(long, env = "RPC_CORS", default_value = "local", value_name = "ORIGINS", add = SecurityMark)]
+    pub rpc_cors: AllowedOrigins,
     /// File with the token that clients must send as `Authorization: Bearer …`, or with lines of `NAME SECRET METHODS`; if
     /// unset, no token is required. Reloaded without a restart.
     #[arg(long = "token-file", env = "GATEWAY_TOKEN_FILE", value_name = "FILE")]
-    #[arg(add = Input::Reloaded, add = Security, add = NonEmpty)]
+    #[arg(add = InputFileMark::Reloaded, add = SecurityMark, add = NonEmptyMark)]
     pub token: Option<PathBuf>,
     /// File with the secret for JSON Web Tokens (HS256, 32 bytes in hex), which the gateway then also accepts.
     #[arg(
@@ -119,18 +122,18 @@ pub struct GatewayArgs {
         env = "GATEWAY_JWT_SECRET_FILE",
         value_name = "FILE"
     )]
-    #[arg(add = Input::File, add = Security, add = NonEmpty)]
+    #[arg(add = InputFileMark::File, add = SecurityMark, add = NonEmptyMark)]
     pub jwt_secret: Option<PathBuf>,
     /// File with the public key (PEM) or the JWKS of an outside issuer, whose JSON Web Tokens (RS256, ES256) the gateway
     /// then also accepts, for the methods in their claim `permissions`. Reloaded without a restart.
     #[arg(long, env = "GATEWAY_JWT_PUBLIC_KEY_FILE", value_name = "FILE")]
-    #[arg(add = Input::Reloaded, add = Security, add = NonEmpty)]
+    #[arg(add = InputFileMark::Reloaded, add = SecurityMark, add = NonEmptyMark)]
     pub jwt_public_key_file: Option<PathBuf>,
     /// The claim `iss` that such tokens must have; required with a JWKS.
-    #[arg(long, env = "JWT_ISSUER", value_name = "ISSUER", add = Security)]
+    #[arg(long, env = "JWT_ISSUER", value_name = "ISSUER", add = SecurityMark)]
     pub jwt_issuer: Option<String>,
     /// The claim `aud` that such tokens must have; required with a JWKS.
-    #[arg(long, env = "JWT_AUDIENCE", value_name = "AUDIENCE", add = Security)]
+    #[arg(long, env = "JWT_AUDIENCE", value_name = "AUDIENCE", add = SecurityMark)]
     pub jwt_audience: Option<String>,
     /// Allowed methods, comma-separated: full names, prefixes such as `eth_`, `read`, or `*` for all.
     #[arg(
@@ -139,14 +142,14 @@ pub struct GatewayArgs {
         default_value = "*",
         value_name = "METHODS"
     )]
-    #[arg(add = Security)]
+    #[arg(add = SecurityMark)]
     pub methods: AllowedMethods,
     /// File with the nodes' JSON-RPC token; of several, the first that allows `*` is sent. Reloaded without a restart.
     #[arg(long = "node-token-file", env = "RPC_TOKEN_FILE", value_name = "FILE")]
-    #[arg(add = Input::File, add = Security, add = NonEmpty)]
+    #[arg(add = InputFileMark::File, add = SecurityMark, add = NonEmptyMark)]
     pub node_token: Option<PathBuf>,
     /// File with the registry's read token.
-    #[arg(long, env = "READ_TOKEN_FILE", value_name = "FILE", add = Input::File, add = Security)]
+    #[arg(long, env = "READ_TOKEN_FILE", value_name = "FILE", add = InputFileMark::File, add = SecurityMark)]
     pub read_token_file: Option<PathBuf>,
     /// How long clients cache a nonce (ethers does for 250ms). Their receipts are held back until it has expired. With
     /// `0s`, receipts are neither held back nor waited for.
@@ -176,21 +179,21 @@ pub struct GatewayArgs {
         default_value = "auto",
         value_name = "WHEN"
     )]
-    #[arg(value_parser = value::choice(&DEV_ACCOUNTS), add = Security)]
-    pub dev_accounts: DevAccounts,
+    #[arg(value_parser = value::choice(&DEV_ACCOUNTS), add = SecurityMark)]
+    pub dev_accounts: DevAccountsMode,
     /// Time for which the gateway goes on serving after SIGTERM, until load balancers have dropped it [default: 5s as the first
     /// process of a Kubernetes container, and otherwise 0s].
     #[arg(long, env = "GATEWAY_STOP_DELAY", value_name = "TIME")]
     #[arg(value_parser = value::time(Duration::ZERO..=MAX_STOP_DELAY))]
     pub stop_delay: Option<Duration>,
     /// TLS certificate file (PEM, followed by any intermediates); enables HTTPS. Reloaded without a restart.
-    #[arg(long, env = "TLS_CERT_FILE", value_name = "FILE", add = Input::Reloaded, add = Security)]
+    #[arg(long, env = "TLS_CERT_FILE", value_name = "FILE", add = InputFileMark::Reloaded, add = SecurityMark)]
     pub tls_cert_file: Option<PathBuf>,
     /// TLS private key file (PEM).
-    #[arg(long, env = "TLS_KEY_FILE", value_name = "FILE", add = Input::Reloaded, add = Security)]
+    #[arg(long, env = "TLS_KEY_FILE", value_name = "FILE", add = InputFileMark::Reloaded, add = SecurityMark)]
     pub tls_key_file: Option<PathBuf>,
     /// CA bundle (PEM) for HTTPS connections to the registry and nodes [default: the system's CAs]. Reloaded without a restart.
-    #[arg(long, env = "CA_FILE", value_name = "FILE", add = Input::Reloaded, add = Security)]
+    #[arg(long, env = "CA_FILE", value_name = "FILE", add = InputFileMark::Reloaded, add = SecurityMark)]
     pub ca: Option<PathBuf>,
     /// Log format: `text` or `json`.
     #[arg(long, env = "LOG_FORMAT", default_value = "text", value_name = "FORM")]
@@ -207,7 +210,7 @@ const POD_STOP_DELAY: Duration = Duration::from_secs(5);
 /// Load balancers take minutes at most to drop a target.
 const MAX_STOP_DELAY: Duration = Duration::from_hours(1);
 
-fn default_stop_delay(sources: &Sources) -> Duration {
+fn default_stop_delay(sources: &SettingSources) -> Duration {
     // Require PID 1: a gateway that was merely started inside some container is not the target of
     // the pod's Service.
     let is_pod = process::id() == 1 && sources.variable("KUBERNETES_SERVICE_HOST").is_some();
@@ -220,7 +223,7 @@ fn default_stop_delay(sources: &Sources) -> Duration {
 
 /// When the gateway signs for the development accounts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DevAccounts {
+pub enum DevAccountsMode {
     /// On a development chain.
     Auto,
     /// On every chain.
@@ -271,46 +274,46 @@ impl fmt::Debug for HistoryUrl {
 #[derive(Clone, Debug)]
 pub(crate) struct HistoryConfig {
     pub(crate) url: HistoryUrl,
-    pub(crate) outbound: Outbound,
+    pub(crate) outbound_proxy: ProxySettings,
     pub(crate) max_answer_bytes: usize,
     pub(crate) max_logs: usize,
 }
 
 /// The checked configuration of a gateway.
 #[derive(Clone, Debug)]
-pub struct Config {
-    pub(crate) listen: SocketAddr,
+pub struct GatewayConfig {
+    pub(crate) listen_address: SocketAddr,
     /// The registry, if one is to be asked.
     pub(crate) registry: Option<RegistryUrls>,
-    pub(crate) nodes: Vec<String>,
+    pub(crate) node_urls: Vec<String>,
     pub(crate) history: Option<HistoryConfig>,
     pub(crate) data_dir: Option<PathBuf>,
-    pub(crate) rpc_cors: Origins,
+    pub(crate) rpc_cors: AllowedOrigins,
     pub(crate) access: RpcAccess,
     pub(crate) node_token: Option<TokenFile>,
     /// The file is read at each use, because the registry may create it later.
     pub(crate) read_token_file: Option<PathBuf>,
     pub(crate) receipt_delay: Duration,
     pub(crate) waits_for_finality: bool,
-    pub(crate) dev_accounts: DevAccounts,
+    pub(crate) dev_accounts: DevAccountsMode,
     pub(crate) tls: Option<ServerTls>,
-    pub(crate) trust: Trust,
+    pub(crate) tls_trust: TlsTrust,
     pub(crate) log_format: LogFormat,
-    pub(crate) log: String,
+    pub(crate) log_filter: String,
     /// How long the gateway goes on serving after it was asked to stop.
     pub(crate) stop_delay: Duration,
 }
 
-impl Config {
+impl GatewayConfig {
     /// Returns a warning if the gateway exposes a private chain without requiring a token.
-    pub(crate) fn republishing(&self) -> Option<Republishing> {
-        let nodes = Vec::from_iter(self.nodes.iter().filter_map(|url| http_url::parse(url)));
-        let exposure = Exposure {
-            sends_token: self.node_token.is_some(),
-            sources: nodes.iter().collect(),
-            address: self.listen.ip(),
-            access: &self.access,
-            token_setting: "GATEWAY_TOKEN_FILE",
+    pub(crate) fn republishing(&self) -> Option<RepublishingWarning> {
+        let nodes = Vec::from_iter(self.node_urls.iter().filter_map(|url| http_url::parse(url)));
+        let exposure = ChainExposure {
+            sends_token_upstream: self.node_token.is_some(),
+            upstream_urls: nodes.iter().collect(),
+            listen_address: self.listen_address.ip(),
+            client_access: &self.access,
+            token_setting_name: "GATEWAY_TOKEN_FILE",
         };
         exposure.republishing()
     }
@@ -318,7 +321,7 @@ impl Config {
 
 /// Reads the nodes' token file, and checks that the token which the gateway would send allows the
 /// methods that it needs.
-fn load_node_token(path: &Path, faults: &mut Faults) -> Option<TokenFile> {
+fn load_node_token(path: &Path, faults: &mut ConfigurationFaults) -> Option<TokenFile> {
     let file = faults.load("RPC_TOKEN_FILE", Some(path), TokenFile::open)?;
     let grant = file.grant(file.outgoing()?.reveal())?;
 
@@ -332,9 +335,9 @@ fn load_node_token(path: &Path, faults: &mut Faults) -> Option<TokenFile> {
 
 impl Service for GatewayArgs {
     const ROLE: Role = Role::Gateway;
-    type Config = Config;
+    type Config = GatewayConfig;
 
-    fn warnings(config: &Config) -> Vec<String> {
+    fn warnings(config: &GatewayConfig) -> Vec<String> {
         let republishing = config.republishing().map(|warning| warning.to_string());
         let history = config
             .history
@@ -343,7 +346,11 @@ impl Service for GatewayArgs {
         republishing.into_iter().chain(history).collect()
     }
 
-    fn validate(self, sources: &Sources, faults: &mut Faults) -> Option<Config> {
+    fn validate(
+        self,
+        sources: &SettingSources,
+        faults: &mut ConfigurationFaults,
+    ) -> Option<GatewayConfig> {
         let default_registry = DEFAULT_REGISTRY_URL
             .parse()
             .ok()
@@ -361,9 +368,9 @@ impl Service for GatewayArgs {
         }
 
         let tls = ServerTls::from_settings(self.tls_cert_file, self.tls_key_file);
-        let trust = self
-            .ca
-            .map_or(Ok(Trust::System), |file| Trust::following(file, ca_hash_in));
+        let trust = self.ca.map_or(Ok(TlsTrust::System), |file| {
+            TlsTrust::from_file_reloading(file, ca_hash_in)
+        });
         if let Some(file) = self.read_token_file.as_deref().filter(|file| is_pipe(file)) {
             faults.invalid(
                 "READ_TOKEN_FILE",
@@ -381,13 +388,13 @@ impl Service for GatewayArgs {
             faults.add("JWT_ISSUER and JWT_AUDIENCE need GATEWAY_JWT_PUBLIC_KEY_FILE");
         }
 
-        Some(Config {
-            listen: SocketAddr::new(self.bind_addr, self.port),
+        Some(GatewayConfig {
+            listen_address: SocketAddr::new(self.bind_addr, self.port),
             registry,
-            nodes,
+            node_urls: nodes,
             history: self.history_url.map(|url| HistoryConfig {
                 url,
-                outbound: Outbound::new(self.outbound_proxy, self.no_proxy.as_deref())
+                outbound_proxy: ProxySettings::new(self.outbound_proxy, self.no_proxy.as_deref())
                     .with_environment(|name| sources.variable(name).is_some()),
                 max_answer_bytes: usize::from(self.rpc_max_answer_mib) << 20,
                 max_logs: self.rpc_max_logs.unwrap_or(usize::MAX),
@@ -395,13 +402,17 @@ impl Service for GatewayArgs {
             data_dir: self.data_dir,
             rpc_cors: self.rpc_cors,
             access: RpcAccess {
-                token: faults.load("GATEWAY_TOKEN_FILE", self.token.as_deref(), TokenFile::open),
-                jwt: faults.content("GATEWAY_JWT_SECRET_FILE", self.jwt_secret.as_deref()),
-                issuer: faults.load("GATEWAY_JWT_PUBLIC_KEY_FILE", key_file, |file| {
+                token_file: faults.load(
+                    "GATEWAY_TOKEN_FILE",
+                    self.token.as_deref(),
+                    TokenFile::open,
+                ),
+                jwt_secret: faults.content("GATEWAY_JWT_SECRET_FILE", self.jwt_secret.as_deref()),
+                jwt_issuer: faults.load("GATEWAY_JWT_PUBLIC_KEY_FILE", key_file, |file| {
                     JwtIssuer::open(file, expected_claims)
                 }),
-                methods: self.methods,
-                refusals: Refusals::default(),
+                allowed_methods: self.methods,
+                refusals: RefusalRecorder::default(),
             },
             node_token: self
                 .node_token
@@ -413,9 +424,9 @@ impl Service for GatewayArgs {
             tls: faults
                 .check_transient("TLS_CERT_FILE, TLS_KEY_FILE", tls)
                 .flatten(),
-            trust: faults.check_transient("CA_FILE", trust)?,
+            tls_trust: faults.check_transient("CA_FILE", trust)?,
             log_format: self.log_format,
-            log: self.log,
+            log_filter: self.log,
             stop_delay: self
                 .stop_delay
                 .unwrap_or_else(|| default_stop_delay(sources)),

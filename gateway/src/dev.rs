@@ -18,13 +18,13 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use crate::{
-    call::{Call, Sent, request},
+    call::{ClientCall, TransactionIdentity, request},
     finality::FinalityWait,
-    relay::{Relay, Route},
+    relay::{NodeSelection, Relay},
     reply::{Refused, Reply},
-    signable::{Unsignable, check, type_of},
+    signable::{UnsignableReason, check, type_of},
     submit::Submission,
-    ticket::Ticket,
+    ticket::InFlightTicket,
     typed_data,
 };
 
@@ -42,7 +42,7 @@ const FAUCET_WINDOW: Duration = Duration::from_secs(60);
 
 /// A development account.
 #[derive(Debug)]
-struct Account {
+struct DevSigningAccount {
     signer: PrivateKeySigner,
     /// Held while a transaction is completed and sent, so that each one gets the next nonce.
     send_lock: tokio::sync::Mutex<()>,
@@ -50,15 +50,15 @@ struct Account {
 
 /// The development accounts, which are derived on first use.
 #[derive(Debug, Default)]
-pub(crate) struct Accounts {
-    accounts: OnceLock<Vec<Account>>,
+pub(crate) struct DevWallet {
+    accounts: OnceLock<Vec<DevSigningAccount>>,
     faucet_call_times: Mutex<VecDeque<Instant>>,
 }
 
-impl Accounts {
-    fn all(&self) -> &[Account] {
+impl DevWallet {
+    fn all(&self) -> &[DevSigningAccount] {
         self.accounts.get_or_init(|| {
-            let account = |index| Account {
+            let account = |index| DevSigningAccount {
                 signer: MnemonicBuilder::from_phrase_nth(MNEMONIC, index),
                 send_lock: tokio::sync::Mutex::default(),
             };
@@ -66,7 +66,7 @@ impl Accounts {
         })
     }
 
-    fn get(&self, address: &Address) -> Result<&Account, Refused> {
+    fn get(&self, address: &Address) -> Result<&DevSigningAccount, Refused> {
         let account = self
             .all()
             .iter()
@@ -97,20 +97,20 @@ fn signature(signed: alloy_signer::Result<Signature>) -> Result<Value, Refused> 
 }
 
 /// Signs for the accounts on behalf of one request.
-pub(crate) struct Signer<'a> {
-    pub(crate) accounts: &'a Accounts,
+pub(crate) struct DevAccountSigner<'a> {
+    pub(crate) accounts: &'a DevWallet,
     pub(crate) relay: &'a Relay,
     pub(crate) finality: Option<&'a FinalityWait>,
 }
 
-impl Signer<'_> {
+impl DevAccountSigner<'_> {
     /// Answers a call that needs the key of an account.
-    pub(crate) async fn use_account(&self, call: &Call) -> Reply {
+    pub(crate) async fn use_account(&self, call: &ClientCall) -> Reply {
         let id = call.id.as_deref();
         if &*call.method == "eth_sendTransaction" {
             return match call.params::<(TransactionRequest,)>() {
                 Ok((transaction,)) => {
-                    self.send_transaction(id, transaction, call.ticket.as_deref())
+                    self.send_transaction(id, transaction, call.in_flight_ticket.as_deref())
                         .await
                 }
                 Err(error) => Reply::refused(id, &Refused::invalid(error)),
@@ -123,7 +123,7 @@ impl Signer<'_> {
         }
     }
 
-    async fn sign(&self, call: &Call) -> Result<Value, Refused> {
+    async fn sign(&self, call: &ClientCall) -> Result<Value, Refused> {
         match &*call.method {
             "eth_sign" => {
                 let (address, message): (Address, Bytes) =
@@ -168,7 +168,7 @@ impl Signer<'_> {
         &self,
         id: Option<&str>,
         transaction: TransactionRequest,
-        ticket: Option<&Ticket>,
+        ticket: Option<&InFlightTicket>,
     ) -> Reply {
         let sender = transaction.from.unwrap_or_default();
         let account = match self.accounts.get(&sender) {
@@ -184,7 +184,7 @@ impl Signer<'_> {
             Ok(tx) => Bytes::from(tx.encoded_2718()),
             Err(refused) => return Reply::refused(id, &refused),
         };
-        let Some(sent) = Sent::read(&raw) else {
+        let Some(sent) = TransactionIdentity::read(&raw) else {
             return Reply::refused(
                 id,
                 &Refused::failed("the signed transaction cannot be read"),
@@ -231,7 +231,7 @@ impl Signer<'_> {
         if transaction.nonce.is_none() {
             let params = json!([from, "pending"]);
             let method = "eth_getTransactionCount";
-            let route = Route::NextNonce(from);
+            let route = NodeSelection::NextNonce(from);
             let nonce = self
                 .relay
                 .ask_at(method, &params, &route, &self.relay.nodes.shown())
@@ -288,7 +288,7 @@ impl Signer<'_> {
     ///
     /// # Errors
     /// The HTTP status and the message, if the rate limit is reached or the transfer fails.
-    pub(crate) async fn give(&self, address: Address) -> Result<Value, (u16, String)> {
+    pub(crate) async fn pay_from_faucet(&self, address: Address) -> Result<Value, (u16, String)> {
         if !self.accounts.may_give(Instant::now()) {
             let text = format!(
                 "the faucet is limited to {FAUCET_CALLS} requests per minute; try again later"
@@ -314,7 +314,10 @@ impl Signer<'_> {
     }
 }
 
-fn sign_transaction(account: &Account, request: TransactionRequest) -> Result<TxEnvelope, Refused> {
+fn sign_transaction(
+    account: &DevSigningAccount,
+    request: TransactionRequest,
+) -> Result<TxEnvelope, Refused> {
     fn envelope<T>(signer: &PrivateKeySigner, transaction: T) -> Result<TxEnvelope, Refused>
     where
         T: SignableTransaction<Signature>,
@@ -331,7 +334,7 @@ fn sign_transaction(account: &Account, request: TransactionRequest) -> Result<Tx
         TxType::Eip2930 => envelope(signer, request.build_2930().map_err(Refused::invalid)?),
         TxType::Eip1559 => envelope(signer, request.build_1559().map_err(Refused::invalid)?),
         TxType::Eip7702 => envelope(signer, request.build_7702().map_err(Refused::invalid)?),
-        TxType::Eip4844 => Err(Refused::failed(Unsignable::Type)),
+        TxType::Eip4844 => Err(Refused::failed(UnsignableReason::Type)),
     }
 }
 
@@ -341,7 +344,7 @@ mod tests {
 
     #[test]
     fn the_accounts_are_those_of_the_development_genesis() {
-        let accounts = Accounts::default();
+        let accounts = DevWallet::default();
         for (account, expected) in accounts.all().iter().zip(DEV_ACCOUNTS) {
             assert_eq!(account.signer.address().to_string(), expected);
         }
@@ -349,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn each_funded_sender_deploys_its_contract_with_its_first_transaction() {
+    fn each_keyless_deployers_first_transaction_yields_its_well_known_contract_address() {
         for known in axolotl_common::genesis::KEYLESS_DEPLOYMENTS {
             let sender: Address = known.sender.parse().unwrap();
             assert_eq!(format!("{:#x}", sender.create(0)), known.contract);
@@ -358,7 +361,7 @@ mod tests {
 
     #[test]
     fn the_faucet_is_rate_limited() {
-        let accounts = Accounts::default();
+        let accounts = DevWallet::default();
         let start = Instant::now();
         assert!((0..FAUCET_CALLS).all(|_| accounts.may_give(start)));
         assert!(!accounts.may_give(start));
@@ -367,7 +370,7 @@ mod tests {
 
     #[test]
     fn the_fee_fields_determine_the_type_of_a_signed_transaction() {
-        let accounts = Accounts::default();
+        let accounts = DevWallet::default();
         let account = &accounts.all()[0];
         let request = TransactionRequest {
             to: Some(TxKind::Create),
@@ -388,7 +391,7 @@ mod tests {
         for (request, first) in [(legacy, 0xf8), (dynamic, 0x02)] {
             let raw = sign_transaction(account, request).unwrap().encoded_2718();
             assert_eq!(raw[0], first);
-            let sent = Sent::read(&raw).unwrap();
+            let sent = TransactionIdentity::read(&raw).unwrap();
             assert_eq!((sent.sender, sent.nonce), (account.signer.address(), 3));
         }
         assert!(sign_transaction(account, request).is_err());

@@ -1,7 +1,7 @@
 //! The gateway inside a follower, in front of that follower's own JSON-RPC server (decision 89).
 //!
 //! The follower keeps its port, and checks certificate, origin and token. It then offers each body
-//! to [`Embedded::answer`]. The gateway takes a body if one of its calls needs more than a node
+//! to [`EmbeddedGateway::answer`]. The gateway takes a body if one of its calls needs more than a node
 //! does: a transaction, the receipt of a recent one, or history below the origin. It answers such
 //! a body with the same code as `axolotl gateway`, whose only node is the [`LocalNode`].
 //!
@@ -15,12 +15,12 @@ use std::{
 
 use axolotl_common::{Hash, Origin, head_mark::HEAD_HEADER};
 use axolotl_service::{
-    http_client::Trust,
-    http_server::Connections,
-    origins::Origins,
-    outbound::Outbound,
-    rpc_access::{Grant, RpcAccess},
-    tls::Expiry,
+    http_client::TlsTrust,
+    http_server::ConnectionTable,
+    origins::AllowedOrigins,
+    outbound::ProxySettings,
+    rpc_access::{AccessGrant, RpcAccess},
+    tls::CertificateExpiry,
 };
 use axolotl_shares::ClientPath;
 use axum::{
@@ -35,18 +35,18 @@ use futures::future::BoxFuture;
 use tokio::time::sleep;
 
 use crate::{
-    call::{Call, Calls, Kind},
-    client::Client,
-    config::{DevAccounts, HistoryConfig, HistoryUrl},
+    call::{CallKind, ClientCall, RequestCalls},
+    client::GatewayHttpClient,
+    config::{DevAccountsMode, HistoryConfig, HistoryUrl},
     gateway::{Caller, Gateway, GatewayParts},
-    history::{History, OldEndpoints, monitor},
+    history::{OldChainHistory, OldEndpoints, monitor},
     local::LocalNode,
     metrics::EmbeddedMetrics,
     nodes::NodeEndpoints,
     nonce_cache,
     relay::Relay,
     warning_log::WarningLog,
-    warnings::Warning,
+    warnings::GatewayWarning,
 };
 
 /// Name and address of the only node.
@@ -57,7 +57,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(1);
 /// What an embedded gateway takes from its follower.
 pub struct EmbeddedConfig {
     /// The hash of the chain's genesis.
-    pub genesis: Hash,
+    pub genesis_hash: Hash,
     /// The chain's ID.
     pub chain_id: u64,
     /// The height at which the chain begins.
@@ -65,7 +65,7 @@ pub struct EmbeddedConfig {
     /// The allowed methods. The follower has already admitted each client.
     pub access: RpcAccess,
     /// The allowed web pages.
-    pub origins: Origins,
+    pub cors_origins: AllowedOrigins,
     /// How long clients cache a nonce.
     pub receipt_delay: Duration,
     /// Whether a send is answered only when its transaction is final.
@@ -73,17 +73,17 @@ pub struct EmbeddedConfig {
     /// The node of the old chain, if the operator has named one.
     pub history_url: Option<HistoryUrl>,
     /// The CAs that are trusted for the old node, in addition to the system's.
-    pub trust: Trust,
+    pub history_tls_trust: TlsTrust,
     /// The proxy on the way to the old node.
-    pub outbound: Outbound,
+    pub history_proxy: ProxySettings,
     /// The upstreams, which are asked for old history if `history_url` is not set.
     pub upstreams: OldEndpoints,
     /// Largest answer with old history, in bytes.
-    pub max_answer_bytes: usize,
+    pub max_history_answer_bytes: usize,
     /// Most logs in an answer with old history.
-    pub max_logs: usize,
+    pub max_history_logs: usize,
     /// When the follower's certificate expires.
-    pub certificate: Expiry,
+    pub certificate_expiry: CertificateExpiry,
     /// The gauges that show the warnings.
     pub metrics: EmbeddedMetrics,
 }
@@ -97,17 +97,17 @@ pub struct EmbeddedRequest<'a> {
     /// The client's address, and those for which it claims to forward.
     pub client: ClientPath,
     /// The rights of the client's token.
-    pub grant: &'a Grant,
+    pub grant: &'a AccessGrant,
     /// The follower's node, which attributes each call that it gets to this client.
     pub node: Arc<dyn LocalNode>,
 }
 
 /// See the [module](self).
-pub struct Embedded {
+pub struct EmbeddedGateway {
     gateway: Gateway,
 }
 
-impl Embedded {
+impl EmbeddedGateway {
     /// Starts the gateway, whose tasks end with the current runtime. `node` takes the gateway's own
     /// calls, and `connections` are those of the follower's clients.
     ///
@@ -116,9 +116,13 @@ impl Embedded {
     pub fn start(
         config: EmbeddedConfig,
         node: Arc<dyn LocalNode>,
-        connections: Arc<Connections>,
+        connections: Arc<ConnectionTable>,
     ) -> reqwest::Result<Self> {
-        let client = Client::new(config.trust.clone(), None, Some(config.genesis))?;
+        let client = GatewayHttpClient::new(
+            config.history_tls_trust.clone(),
+            None,
+            Some(config.genesis_hash),
+        )?;
         client.set_chain(config.chain_id, config.origin);
         let relay = Relay::over_local(client, config.metrics.clone().into(), node);
         add_local_node(&relay);
@@ -128,12 +132,12 @@ impl Embedded {
             relay,
             GatewayParts {
                 // The follower's own status has this warning.
-                republishing: None,
-                origins: config.origins,
+                private_chain_exposure: None,
+                cors_origins: config.cors_origins,
                 access: config.access,
                 receipt_delay: config.receipt_delay,
                 waits_for_finality: config.waits_for_finality,
-                dev_accounts: DevAccounts::Never,
+                dev_accounts_mode: DevAccountsMode::Never,
                 connections,
                 history,
             },
@@ -143,7 +147,7 @@ impl Embedded {
         // frozen node, and most upstreams have no old history, which is not a fault.
         let monitored = config.history_url.and(gateway.history.clone());
         let relay = gateway.relay.clone();
-        tokio::spawn(report_warnings(relay, monitored, config.certificate));
+        tokio::spawn(report_warnings(relay, monitored, config.certificate_expiry));
 
         Ok(Self { gateway })
     }
@@ -157,10 +161,10 @@ impl Embedded {
             grant: request.grant.clone(),
         };
 
-        let mut calls = Calls::read(request.body);
+        let mut calls = RequestCalls::read(request.body);
         for call in calls.as_mut_slice() {
             if self.is_about_node_state(call) {
-                call.kind = Kind::Once;
+                call.kind = CallKind::Once;
             }
         }
 
@@ -170,16 +174,16 @@ impl Embedded {
             .any(|call| self.needs_gateway(call, &caller))
         {
             if caller.may_cache_nonces {
-                self.gateway.receipts.note_nonce_reads(parsed_calls);
+                self.gateway.receipt_waiter.note_nonce_reads(parsed_calls);
             }
             return None;
         }
 
         let mut gateway = self.gateway.clone();
-        gateway.relay.local = Some(request.node);
+        gateway.relay.local_node = Some(request.node);
         let body = request.body.clone();
         Some(Box::pin(async move {
-            let seen = gateway.newest(None);
+            let seen = gateway.newest_head(None);
             let reply = gateway.answer_calls(&body, calls, caller, seen).await;
             reply.into_response()
         }))
@@ -187,20 +191,22 @@ impl Embedded {
 
     /// Returns whether a call is about a subscription or filter that the node keeps. The gateway
     /// keeps the filters only where they may have to reach below the origin.
-    fn is_about_node_state(&self, call: &Call) -> bool {
+    fn is_about_node_state(&self, call: &ClientCall) -> bool {
         match call.kind {
-            Kind::Subscribe | Kind::Unsubscribe => true,
-            Kind::Filter(_) => self.gateway.history.is_none(),
+            CallKind::Subscribe | CallKind::Unsubscribe => true,
+            CallKind::Filter(_) => self.gateway.history.is_none(),
             _ => false,
         }
     }
 
     /// Returns whether the gateway may give a better answer to a call than the node alone.
-    fn needs_gateway(&self, call: &Call, caller: &Caller) -> bool {
+    fn needs_gateway(&self, call: &ClientCall, caller: &Caller) -> bool {
         let gateway = &self.gateway;
         let is_for_gateway = match &call.kind {
-            Kind::Signed { .. } | Kind::Filter(_) => true,
-            Kind::Receipt(hash) if gateway.receipts.is_awaited(&gateway.relay, hash) => true,
+            CallKind::Signed { .. } | CallKind::Filter(_) => true,
+            CallKind::Receipt(hash) if gateway.receipt_waiter.is_awaited(&gateway.relay, hash) => {
+                true
+            }
             _ => gateway.history_for(call).is_some(),
         };
         is_for_gateway && gateway.access.allows(&caller.grant, &call.method)
@@ -225,7 +231,7 @@ fn add_local_node(relay: &Relay) {
         peer_id: None,
         is_observer: false,
     };
-    relay.nodes.follow(std::iter::once(endpoints));
+    relay.nodes.replace_list(std::iter::once(endpoints));
 
     for node in relay.nodes.all().iter() {
         node.set_ready(true);
@@ -237,35 +243,45 @@ fn add_local_node(relay: &Relay) {
 /// upstreams. Returns `None` if it is not set and the chain begins at block 0.
 fn old_history(
     config: &EmbeddedConfig,
-    connections: &Arc<Connections>,
-) -> reqwest::Result<Option<History>> {
+    connections: &Arc<ConnectionTable>,
+) -> reqwest::Result<Option<OldChainHistory>> {
     let connections = Arc::clone(connections);
-    let max_answer_bytes = config.max_answer_bytes;
-    let max_logs = config.max_logs;
+    let max_answer_bytes = config.max_history_answer_bytes;
+    let max_logs = config.max_history_logs;
 
     if let Some(url) = config.history_url.clone() {
         let history_config = HistoryConfig {
-            outbound: config.outbound.clone(),
+            outbound_proxy: config.history_proxy.clone(),
             url,
             max_answer_bytes,
             max_logs,
         };
-        return History::new(&history_config, config.trust.clone(), connections).map(Some);
+        return OldChainHistory::new(
+            &history_config,
+            config.history_tls_trust.clone(),
+            connections,
+        )
+        .map(Some);
     }
 
     let upstreams = Arc::clone(&config.upstreams);
-    let of_upstreams = || History::of_upstreams(upstreams, max_answer_bytes, max_logs, connections);
+    let of_upstreams =
+        || OldChainHistory::of_upstreams(upstreams, max_answer_bytes, max_logs, connections);
     Ok((!config.origin.is_zero()).then(of_upstreams))
 }
 
 /// Logs and counts the warnings about the old node and the certificate.
-async fn report_warnings(relay: Relay, history: Option<Arc<History>>, certificate: Expiry) {
+async fn report_warnings(
+    relay: Relay,
+    history: Option<Arc<OldChainHistory>>,
+    certificate: CertificateExpiry,
+) {
     let history_warnings = history.map(|history| monitor::spawn(history, relay.clone()));
     let mut log = WarningLog::new();
 
     loop {
         let due = certificate.due(SystemTime::now());
-        let mut current = Vec::from_iter(due.map(Warning::of_certificate));
+        let mut current = Vec::from_iter(due.map(GatewayWarning::of_certificate));
         if let Some(history_warnings) = &history_warnings {
             current.extend_from_slice(&history_warnings.borrow());
         }

@@ -30,13 +30,13 @@ const OPEN_INTERVAL: Duration = Duration::from_secs(5);
 const MAX_LINE_BYTES: usize = 4 << 10;
 
 /// The feed of one server; dropping it closes the connection.
-pub(crate) struct Feed {
+pub(crate) struct ServerFeed {
     opened_at: Instant,
     is_live: Arc<AtomicBool>,
     task: AbortOnDropHandle<()>,
 }
 
-impl Feed {
+impl ServerFeed {
     /// Reads a feed until `accept_line` returns `false` for a non-empty line. When the feed ends,
     /// `ended` is notified if the feed had been live.
     pub(crate) fn open(
@@ -68,7 +68,7 @@ impl Feed {
     }
 
     /// Returns whether the next feed of this server may be opened.
-    pub(crate) fn is_spent(&self) -> bool {
+    pub(crate) fn may_reopen(&self) -> bool {
         self.task.is_finished() && self.opened_at.elapsed() >= OPEN_INTERVAL
     }
 }

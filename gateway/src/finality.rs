@@ -10,8 +10,8 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::{
     blocks::BlockReader,
-    call::Sent,
-    relay::{Relay, Route},
+    call::TransactionIdentity,
+    relay::{NodeSelection, Relay},
     reply::{Reply, quantity},
 };
 
@@ -32,7 +32,11 @@ impl FinalityWait {
     }
 
     /// Waits for each accepted transaction, and then stamps its reply with the newest head.
-    pub(crate) async fn hold_back(&self, relay: &Relay, sends: Vec<(&Sent, &mut Reply)>) {
+    pub(crate) async fn hold_back(
+        &self,
+        relay: &Relay,
+        sends: Vec<(&TransactionIdentity, &mut Reply)>,
+    ) {
         let deadline = Instant::now() + MAX_WAIT;
 
         for (sent, reply) in sends {
@@ -44,7 +48,7 @@ impl FinalityWait {
     }
 
     /// Returns once a block has used the transaction's nonce, or none will soon.
-    async fn wait_for(&self, relay: &Relay, sent: &Sent) {
+    async fn wait_for(&self, relay: &Relay, sent: &TransactionIdentity) {
         // Subscribe before the first read, so that no block is missed.
         let mut heads = self.blocks.follow_head();
 
@@ -63,7 +67,7 @@ impl FinalityWait {
 }
 
 /// Returns whether a block has the transaction, or one that replaced it.
-async fn is_nonce_used(relay: &Relay, sent: &Sent) -> bool {
+async fn is_nonce_used(relay: &Relay, sent: &TransactionIdentity) -> bool {
     let params = json!([sent.sender, "latest"]);
     let read = relay.ask("eth_getTransactionCount", &params);
 
@@ -74,9 +78,9 @@ async fn is_nonce_used(relay: &Relay, sent: &Sent) -> bool {
 /// Returns whether the sender's node has dropped the transaction, or cannot mine it yet. A node
 /// that merely lacks the transaction has just taken over the sender, and the gateway is about to
 /// resubmit the transaction there.
-async fn is_stuck(relay: &Relay, sent: &Sent) -> bool {
+async fn is_stuck(relay: &Relay, sent: &TransactionIdentity) -> bool {
     let params = json!([sent.hash]);
-    let route = Route::Account(sent.sender);
+    let route = NodeSelection::Account(sent.sender);
     let ask = async |method: &str| {
         let head = relay.nodes.shown();
         let answer = relay.ask_at(method, &params, &route, &head).await;

@@ -80,12 +80,12 @@ impl KnownFloor {
         let reads = relay.nodes.callable().into_iter().map(|node| async move {
             let oldest = node.oldest();
             let has_risen = seen
-                .get(&node.place.name)
+                .get(&node.endpoints.name)
                 .is_some_and(|previous| oldest > *previous);
 
             // Only pruning may raise a node's entry. A loss of blocks must not raise the floor.
             let may_record = !has_risen || has_pruned(relay, &node).await;
-            may_record.then(|| (node.place.name.clone(), oldest))
+            may_record.then(|| (node.endpoints.name.clone(), oldest))
         });
         let oldest_blocks = join_all(reads).await;
         self.seen.extend(oldest_blocks.into_iter().flatten());
@@ -96,7 +96,7 @@ impl KnownFloor {
     /// Forgets the nodes that have left the registry's list. An unlisted node with the whole chain
     /// is kept until a listed node has the whole chain too.
     fn forget_unlisted(&mut self, nodes: &[Arc<Node>], origin: Origin) {
-        let is_listed = |name: &str| nodes.iter().any(|node| node.place.name == name);
+        let is_listed = |name: &str| nodes.iter().any(|node| node.endpoints.name == name);
         let lists_full_node = self
             .seen
             .iter()

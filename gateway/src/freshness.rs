@@ -14,19 +14,19 @@ use serde_json::Value;
 use tokio::sync::watch;
 
 use crate::{
-    call::Call,
-    relay::{Relay, Route},
+    call::ClientCall,
+    relay::{NodeSelection, Relay},
     reply::Reply,
-    warnings::Warning,
+    warnings::GatewayWarning,
 };
 
 /// The parts of a gateway that show whether it is current.
-pub(crate) struct Freshness<'a> {
+pub(crate) struct FreshnessCheck<'a> {
     pub(crate) relay: &'a Relay,
-    pub(crate) warnings: &'a watch::Sender<Vec<Warning>>,
+    pub(crate) warnings: &'a watch::Sender<Vec<GatewayWarning>>,
 }
 
-impl Freshness<'_> {
+impl FreshnessCheck<'_> {
     /// Returns whether a node is current, or was so recently that a failover may be under way.
     pub(crate) fn is_current(&self) -> bool {
         let nodes = &self.relay.nodes;
@@ -38,7 +38,9 @@ impl Freshness<'_> {
     /// Returns whether the gateway warns that no node is current, which it does only once the time
     /// for a failover has passed.
     fn has_warned(&self) -> bool {
-        self.warnings.borrow().contains(&Warning::NoCurrentNode)
+        self.warnings
+            .borrow()
+            .contains(&GatewayWarning::NoCurrentNode)
     }
 
     /// Returns the result of `eth_syncing` if the gateway lacks a current node. The gateway cannot
@@ -59,8 +61,11 @@ impl Freshness<'_> {
     }
 
     /// Answers `eth_syncing`, from a ready node if there is one.
-    pub(crate) async fn answer_syncing(&self, call: &Call, seen: &HeadMark) -> Reply {
-        let reply = self.relay.relay(&call.text, &Route::Pool, seen).await;
+    pub(crate) async fn answer_syncing(&self, call: &ClientCall, seen: &HeadMark) -> Reply {
+        let reply = self
+            .relay
+            .relay(&call.raw_json, &NodeSelection::Pool, seen)
+            .await;
 
         // A node of release 0.6 answers `false` although it is cut off.
         let claims_to_be_current = reply.value() == Some(Value::Bool(false));

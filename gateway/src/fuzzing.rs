@@ -7,8 +7,8 @@ use axolotl_common::{Height, Origin};
 use bytes::Bytes;
 
 use super::{
-    call::Calls,
-    history::{answer::RawResult, plan::Plan},
+    call::RequestCalls,
+    history::{answer::RawResult, plan::HistoryPlan},
     http::beneficiary,
     typed_data,
 };
@@ -16,10 +16,10 @@ use super::{
 /// Reads the body of a request and the parameters of its calls. Returns `None` for a body that the
 /// gateway forwards unparsed.
 pub fn request(body: &[u8]) -> Option<Vec<u8>> {
-    let calls = match Calls::read(&Bytes::copy_from_slice(body)) {
-        Calls::One(call) => vec![*call],
-        Calls::Batch(calls) => calls,
-        Calls::Unreadable => return None,
+    let calls = match RequestCalls::read(&Bytes::copy_from_slice(body)) {
+        RequestCalls::One(call) => vec![*call],
+        RequestCalls::Batch(calls) => calls,
+        RequestCalls::Unreadable => return None,
     };
 
     for call in &calls {
@@ -28,7 +28,7 @@ pub fn request(body: &[u8]) -> Option<Vec<u8>> {
         // Run every parser regardless of the method: a client can send any parameters to each one.
         let _ = typed_data::read(call);
         let _ = call.positional();
-        let _ = Plan::of(call, Origin::at(Height(1 << 32)));
+        let _ = HistoryPlan::of(call, Origin::at(Height(1 << 32)));
         let _ = call.params::<(TransactionRequest,)>();
         let _ = call.params::<(Address, Data)>();
     }

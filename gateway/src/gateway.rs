@@ -14,16 +14,17 @@ use axolotl_jsonrpc::{
     error::ErrorKind,
     filters::Filters,
     merged::is_cheap,
-    subscriptions::{MAX_LAG, Subscriber, Subscriptions, unsubscribe},
-    websocket::{PING_INTERVAL, SocketConfig, SocketServer},
+    subscriptions::{MAX_LAG, Subscriber, SubscriptionFactory, unsubscribe},
+    websocket::{PING_INTERVAL, SocketConfig, WebSocketServer},
 };
 use axolotl_service::{
     http_server::{
-        BodyBudget, ConnectionLimits, Connections, share_of_open_files, websocket::SocketPlaces,
+        BodyBudget, ConnectionLimits, ConnectionTable, share_of_open_files,
+        websocket::WebSocketLimiter,
     },
-    origins::Origins,
+    origins::AllowedOrigins,
     request_id::RequestId,
-    rpc_access::{Grant, Republishing, RpcAccess},
+    rpc_access::{AccessGrant, RepublishingWarning, RpcAccess},
 };
 use axolotl_shares::ClientPath;
 use bytes::Bytes;
@@ -34,22 +35,22 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     admission, batch,
     blocks::BlockReader,
-    call::{Call, Calls, Kind},
-    client::Client,
-    config::{Config, DevAccounts},
-    dev::{Accounts, Signer},
+    call::{CallKind, ClientCall, RequestCalls},
+    client::GatewayHttpClient,
+    config::{DevAccountsMode, GatewayConfig},
+    dev::{DevAccountSigner, DevWallet},
     finality::FinalityWait,
-    freshness::Freshness,
-    history::History,
+    freshness::FreshnessCheck,
+    history::OldChainHistory,
     lookups, outbox,
     pending::{PendingFeed, PoolFilter},
-    receipts::Receipts,
-    relay::{Relay, Route},
+    receipts::ReceiptWaiter,
+    relay::{NodeSelection, Relay},
     reply::{Refused, Reply},
     source::RemoteChain,
     submit::Submission,
     ticket::SharedShedder,
-    warnings::Warning,
+    warnings::GatewayWarning,
 };
 
 /// Largest request body, the same as at a node.
@@ -82,86 +83,85 @@ pub(crate) struct Caller {
     /// The connection's subscriptions; `None` if the connection cannot have any.
     pub(crate) subscriber: Option<Subscriber>,
     pub(crate) may_cache_nonces: bool,
-    pub(crate) grant: Grant,
+    pub(crate) grant: AccessGrant,
 }
 
 /// The parts that a standalone gateway and an embedded gateway set up differently.
 pub(crate) struct GatewayParts {
-    pub(crate) origins: Origins,
+    pub(crate) cors_origins: AllowedOrigins,
     pub(crate) access: RpcAccess,
-    pub(crate) republishing: Option<Republishing>,
+    pub(crate) private_chain_exposure: Option<RepublishingWarning>,
     pub(crate) receipt_delay: Duration,
     pub(crate) waits_for_finality: bool,
-    pub(crate) dev_accounts: DevAccounts,
+    pub(crate) dev_accounts_mode: DevAccountsMode,
     /// The client connections. A connection that leaves its answer unread is closed to free memory.
-    pub(crate) connections: Arc<Connections>,
-    pub(crate) history: Option<History>,
+    pub(crate) connections: Arc<ConnectionTable>,
+    pub(crate) history: Option<OldChainHistory>,
 }
 
 /// Everything that requests share.
-pub(crate) struct Shared {
-    pub(crate) origins: Origins,
+pub(crate) struct SharedGatewayState {
+    pub(crate) cors_origins: AllowedOrigins,
     pub(crate) access: RpcAccess,
     /// Set if the gateway exposes a private chain without a token. This is not among the
     /// `warnings`: a public gateway may be intended, and must not raise a permanent alert.
-    pub(crate) republishing: Option<Republishing>,
-    pub(crate) connections: Arc<Connections>,
-    pub(crate) bodies: BodyBudget,
-    pub(crate) sockets: SocketServer,
+    pub(crate) private_chain_exposure: Option<RepublishingWarning>,
+    pub(crate) connections: Arc<ConnectionTable>,
+    pub(crate) body_budget: BodyBudget,
+    pub(crate) websocket_server: WebSocketServer,
     /// Limits the number of WebSocket connections.
-    pub(crate) websockets: Arc<SocketPlaces>,
-    pub(crate) blocks: Arc<BlockReader>,
-    pub(crate) pending: Arc<PendingFeed>,
-    pub(crate) history: Option<Arc<History>>,
-    pub(crate) warnings: watch::Sender<Vec<Warning>>,
+    pub(crate) websocket_permits: Arc<WebSocketLimiter>,
+    pub(crate) block_reader: Arc<BlockReader>,
+    pub(crate) pending_feed: Arc<PendingFeed>,
+    pub(crate) history: Option<Arc<OldChainHistory>>,
+    pub(crate) warnings: watch::Sender<Vec<GatewayWarning>>,
     /// Cancelled when the gateway shuts down.
-    pub(crate) closing: CancellationToken,
-    pub(crate) receipts: Receipts,
+    pub(crate) shutdown: CancellationToken,
+    pub(crate) receipt_waiter: ReceiptWaiter,
     /// `None` unless sends wait until they are final.
     finality: Option<FinalityWait>,
     shedder: SharedShedder,
     filters: Filters<PoolFilter>,
-    subscriptions: Subscriptions,
-    accounts: Accounts,
-    dev_accounts: DevAccounts,
+    subscriptions: SubscriptionFactory,
+    dev_wallet: DevWallet,
+    dev_accounts_mode: DevAccountsMode,
 }
 
 /// A handle to the gateway, for one request or for background work. Clones share all state.
 #[derive(Clone)]
 pub(crate) struct Gateway {
-    shared: Arc<Shared>,
+    shared: Arc<SharedGatewayState>,
     pub(crate) relay: Relay,
 }
 
 impl Deref for Gateway {
-    type Target = Shared;
+    type Target = SharedGatewayState;
 
-    fn deref(&self) -> &Shared {
+    fn deref(&self) -> &SharedGatewayState {
         &self.shared
     }
 }
 
 impl Gateway {
-    pub(crate) fn new(config: &Config, client: Client) -> reqwest::Result<Self> {
+    pub(crate) fn new(config: &GatewayConfig, client: GatewayHttpClient) -> reqwest::Result<Self> {
         let total = max_connections();
-        let connections = Connections::new(ConnectionLimits {
-            total,
-            anonymous: total,
+        let connections = ConnectionTable::new(ConnectionLimits {
+            max_total: total,
+            max_anonymous: total,
             // Keep an eighth of the connections out of the reach of any single address.
-            anonymous_per_address: total - total / 8,
+            max_anonymous_per_address: total - total / 8,
         });
-        let history = config
-            .history
-            .as_ref()
-            .map(|history| History::new(history, config.trust.clone(), Arc::clone(&connections)));
+        let history = config.history.as_ref().map(|history| {
+            OldChainHistory::new(history, config.tls_trust.clone(), Arc::clone(&connections))
+        });
 
         let parts = GatewayParts {
-            origins: config.rpc_cors.clone(),
+            cors_origins: config.rpc_cors.clone(),
             access: config.access.clone(),
-            republishing: config.republishing(),
+            private_chain_exposure: config.republishing(),
             receipt_delay: config.receipt_delay,
             waits_for_finality: config.waits_for_finality,
-            dev_accounts: config.dev_accounts,
+            dev_accounts_mode: config.dev_accounts,
             connections,
             history: history.transpose()?,
         };
@@ -175,40 +175,40 @@ impl Gateway {
         let bodies = BodyBudget::new(MAX_BODIES_BYTES, 0);
         let notifications = budget(MAX_NOTIFICATIONS_BYTES);
 
-        let sockets = SocketServer::new(SocketConfig {
-            name: "gateway",
-            bodies: bodies.clone(),
+        let sockets = WebSocketServer::new(SocketConfig {
+            server_name: "gateway",
+            body_budget: bodies.clone(),
             max_body_bytes: MAX_BODY_BYTES,
             body_timeout: BODY_TIMEOUT,
-            notifications: Arc::clone(&notifications),
-            max_lag: MAX_LAG,
+            notification_budget: Arc::clone(&notifications),
+            max_lag_blocks: MAX_LAG,
             ping_interval: PING_INTERVAL,
-            closing: closing.clone(),
+            shutdown: closing.clone(),
         });
         let blocks = BlockReader::new(relay.clone(), notifications);
 
-        let shared = Arc::new(Shared {
-            origins: parts.origins,
+        let shared = Arc::new(SharedGatewayState {
+            cors_origins: parts.cors_origins,
             access: parts.access,
-            republishing: parts.republishing,
-            bodies,
-            sockets,
+            private_chain_exposure: parts.private_chain_exposure,
+            body_budget: bodies,
+            websocket_server: sockets,
             // Leave a quarter of the connections to HTTP.
-            websockets: SocketPlaces::new(max_connections() / 4 * 3),
-            receipts: Receipts::new(Arc::clone(&blocks), parts.receipt_delay),
+            websocket_permits: WebSocketLimiter::new(max_connections() / 4 * 3),
+            receipt_waiter: ReceiptWaiter::new(Arc::clone(&blocks), parts.receipt_delay),
             finality: parts
                 .waits_for_finality
                 .then(|| FinalityWait::new(Arc::clone(&blocks))),
-            blocks,
-            pending: PendingFeed::new(relay.clone(), budget(MAX_PENDING_BYTES)),
+            block_reader: blocks,
+            pending_feed: PendingFeed::new(relay.clone(), budget(MAX_PENDING_BYTES)),
             history: parts.history.map(Arc::new),
             warnings: watch::Sender::default(),
-            closing,
+            shutdown: closing,
             shedder: SharedShedder::new(),
             filters: Filters::default(),
-            subscriptions: Subscriptions::new(budget(MAX_SUBSCRIPTIONS_BYTES), MAX_LAG),
-            accounts: Accounts::default(),
-            dev_accounts: parts.dev_accounts,
+            subscriptions: SubscriptionFactory::new(budget(MAX_SUBSCRIPTIONS_BYTES), MAX_LAG),
+            dev_wallet: DevWallet::default(),
+            dev_accounts_mode: parts.dev_accounts_mode,
             connections,
         });
         Self { shared, relay }
@@ -216,34 +216,34 @@ impl Gateway {
 
     /// Returns the gateway for this request.
     pub(crate) fn for_request(mut self, request: Option<&RequestId>) -> Self {
-        self.relay.request = request.cloned();
+        self.relay.request_id = request.cloned();
         self
     }
 
     /// Returns the signer of the development accounts, where it is enabled.
-    pub(crate) fn signer(&self) -> Option<Signer<'_>> {
-        let is_enabled = match self.dev_accounts {
-            DevAccounts::Auto => self.relay.client.is_development(),
-            DevAccounts::Always => true,
-            DevAccounts::Never => false,
+    pub(crate) fn signer(&self) -> Option<DevAccountSigner<'_>> {
+        let is_enabled = match self.dev_accounts_mode {
+            DevAccountsMode::Auto => self.relay.client.is_development(),
+            DevAccountsMode::Always => true,
+            DevAccountsMode::Never => false,
         };
-        is_enabled.then_some(Signer {
-            accounts: &self.accounts,
+        is_enabled.then_some(DevAccountSigner {
+            accounts: &self.dev_wallet,
             relay: &self.relay,
             finality: self.finality.as_ref(),
         })
     }
 
     /// Returns the view of whether the gateway's answers are current.
-    pub(crate) fn freshness(&self) -> Freshness<'_> {
-        Freshness {
+    pub(crate) fn freshness(&self) -> FreshnessCheck<'_> {
+        FreshnessCheck {
             relay: &self.relay,
             warnings: &self.warnings,
         }
     }
 
     /// Returns the newest head that this gateway has shown, or that a client has seen elsewhere.
-    pub(crate) fn newest(&self, by_client: Option<HeadMark>) -> HeadMark {
+    pub(crate) fn newest_head(&self, by_client: Option<HeadMark>) -> HeadMark {
         let shown = self.relay.nodes.shown();
         // A head mark of another chain says nothing about this chain, and is ignored.
         by_client
@@ -252,26 +252,27 @@ impl Gateway {
     }
 
     /// Returns the old history, if a call may need it.
-    pub(crate) fn history_for(&self, call: &Call) -> Option<&History> {
+    pub(crate) fn history_for(&self, call: &ClientCall) -> Option<&OldChainHistory> {
         self.history
             .as_deref()
-            .filter(|_| History::concerns(&self.relay, call))
+            .filter(|_| OldChainHistory::concerns(&self.relay, call))
     }
 
     /// Answers a body.
     pub(crate) async fn answer(&self, body: Bytes, caller: Caller, seen: HeadMark) -> Reply {
         self.relay.metrics.requests.inc();
         let started_at = Instant::now();
-        let calls = Calls::read(&body);
+        let calls = RequestCalls::read(&body);
 
         // A follower's call waits for the next block, and would be measured as a slow answer.
         let is_follower_sync =
-            matches!(&calls, Calls::One(call) if matches!(call.kind, Kind::Sync(_)));
+            matches!(&calls, RequestCalls::One(call) if matches!(call.kind, CallKind::Sync(_)));
 
         let mut reply = self.answer_calls(&body, calls, caller, seen).await;
         if reply.head.is_none() && reply.status.is_success() {
             // No node has given this reply a head, because the gateway built it from its own reads.
-            reply.head = Some(self.newest(Some(seen))).filter(|head| *head != HeadMark::default());
+            reply.head =
+                Some(self.newest_head(Some(seen))).filter(|head| *head != HeadMark::default());
         }
 
         if !is_follower_sync {
@@ -284,12 +285,12 @@ impl Gateway {
     pub(crate) async fn answer_calls(
         &self,
         body: &Bytes,
-        mut calls: Calls,
+        mut calls: RequestCalls,
         caller: Caller,
         seen: HeadMark,
     ) -> Reply {
         for call in calls.as_mut_slice() {
-            if !matches!(call.kind, Kind::Invalid(_)) {
+            if !matches!(call.kind, CallKind::Invalid(_)) {
                 caller
                     .grant
                     .count(self.access.allows(&caller.grant, &call.method));
@@ -303,29 +304,34 @@ impl Gateway {
             .next();
         self.admit(first_group.unwrap_or_default(), &caller).await;
         if caller.may_cache_nonces {
-            self.receipts.note_nonce_reads(calls.as_mut_slice());
+            self.receipt_waiter.note_nonce_reads(calls.as_mut_slice());
         }
 
         match calls {
             // A node might parse the body and find a method that this caller may not use.
-            Calls::Unreadable if !(self.access.methods.is_all() && caller.grant.allows_all()) => {
+            RequestCalls::Unreadable
+                if !(self.access.allowed_methods.is_all() && caller.grant.allows_all()) =>
+            {
                 Reply::error(None, ErrorKind::InvalidRequest, "invalid request")
             }
-            Calls::Unreadable => self.relay.relay(body, &Route::Read, &seen).await,
-            Calls::One(call) => self.answer_one(&call, &caller, seen).await,
-            Calls::Batch(calls) => {
+            RequestCalls::Unreadable => self.relay.relay(body, &NodeSelection::Read, &seen).await,
+            RequestCalls::One(call) => self.answer_one(&call, &caller, seen).await,
+            RequestCalls::Batch(calls) => {
                 // A batch in which no call needs special handling goes to one node as it is.
                 let is_recent =
                     |hash: &B256| self.relay.sent().sent_at(Instant::now(), hash).is_some();
                 let has_accounts = self.signer().is_some();
                 let can_subscribe = caller.subscriber.is_some();
-                let is_plain = |call: &Call| {
+                let is_plain = |call: &ClientCall| {
                     self.access.allows(&caller.grant, &call.method)
                         && call.kind.is_plain(is_recent, has_accounts, can_subscribe)
                         && self.history_for(call).is_none()
                 };
                 if calls.iter().all(is_plain) {
-                    let relayed = self.relay.relay_to(body, &Route::Batch, &seen).await;
+                    let relayed = self
+                        .relay
+                        .relay_to(body, &NodeSelection::Batch, &seen)
+                        .await;
 
                     if let Some(reply) = lookups::trusted(&self.relay, &calls, relayed).await {
                         let ids = calls.into_iter().filter_map(|call| call.id).collect();
@@ -344,15 +350,15 @@ impl Gateway {
 
                 // Under overload most batches are shed whole, so refuse them without dispatching
                 // each member.
-                if calls.iter().all(|call| call.kind == Kind::Shed) {
+                if calls.iter().all(|call| call.kind == CallKind::Shed) {
                     let ids = calls.into_iter().filter_map(|call| call.id).collect();
                     let refusal = Reply::refused(None, &admission::full().into());
                     return refusal.addressed_to_all(ids).prefetch().await;
                 }
 
                 // Answer the members run by run, and concurrently only if all of them are reads.
-                let is_read = |call: &Call| {
-                    matches!(call.kind, Kind::Read | Kind::History)
+                let is_read = |call: &ClientCall| {
+                    matches!(call.kind, CallKind::Read | CallKind::History)
                         || self.history_for(call).is_some()
                 };
                 let concurrency = if calls.iter().all(is_read) {
@@ -380,22 +386,26 @@ impl Gateway {
     }
 
     /// Admits or sheds the sends among these calls, unless that has been done.
-    async fn admit(&self, calls: &mut [Call], caller: &Caller) {
-        let is_send = |call: &&mut Call| {
-            matches!(call.kind, Kind::Signed { .. })
+    async fn admit(&self, calls: &mut [ClientCall], caller: &Caller) {
+        let is_send = |call: &&mut ClientCall| {
+            matches!(call.kind, CallKind::Signed { .. })
                 && self.access.allows(&caller.grant, &call.method)
         };
         let sends: Vec<_> = calls.iter_mut().filter(is_send).collect();
         if !sends.is_empty() {
             admission::admit(&self.shedder, &self.relay, caller.client, sends).await;
             if caller.may_cache_nonces {
-                self.receipts.note_nonce_reads(calls);
+                self.receipt_waiter.note_nonce_reads(calls);
             }
         }
     }
 
     /// Returns the [`batch::runs`] of a batch, and admits each group as its first run is taken.
-    fn admitted_runs(self, calls: Vec<Call>, caller: Caller) -> BoxStream<'static, Vec<Call>> {
+    fn admitted_runs(
+        self,
+        calls: Vec<ClientCall>,
+        caller: Caller,
+    ) -> BoxStream<'static, Vec<ClientCall>> {
         let groups = futures::stream::iter(admission::groups(calls));
         let runs = groups.then(move |mut group| {
             let gateway = self.clone();
@@ -411,16 +421,16 @@ impl Gateway {
     }
 
     /// Answers one of [`batch::runs`].
-    async fn answer_run(&self, run: &[Call], caller: &Caller, seen: HeadMark) -> Vec<Reply> {
+    async fn answer_run(&self, run: &[ClientCall], caller: &Caller, seen: HeadMark) -> Vec<Reply> {
         // A member of a batch must not see an older head than the members before it.
-        let seen = self.newest(Some(seen));
+        let seen = self.newest_head(Some(seen));
 
         match run {
             [call] => vec![self.answer_one(call, caller, seen).await],
             // A batch executes while the client reads the answer, so the rights of the client's
             // token may have changed since the batch was split into runs.
             [first, ..] if !caller.grant.allows(&first.method) => {
-                let refuse = |call: &Call| {
+                let refuse = |call: &ClientCall| {
                     let id = call.id.as_deref();
                     Reply::refused(id, &not_allowed(call)).addressed_to(id)
                 };
@@ -432,13 +442,13 @@ impl Gateway {
 
     /// Sends a run of transactions. All are sent before any is waited for, since an earlier one may
     /// need the nonce of a later one.
-    async fn send_run(&self, run: &[Call], seen: &HeadMark) -> Vec<Reply> {
+    async fn send_run(&self, run: &[ClientCall], seen: &HeadMark) -> Vec<Reply> {
         let mut replies = batch::send(&self.relay, run, seen).await;
 
         if let Some(finality) = &self.finality {
             let mut sends = Vec::new();
             for (call, reply) in run.iter().zip(&mut replies) {
-                if let Kind::Send(sent) = &call.kind {
+                if let CallKind::Send(sent) = &call.kind {
                     sends.push((sent, reply));
                 }
             }
@@ -447,7 +457,7 @@ impl Gateway {
         replies
     }
 
-    async fn answer_one(&self, call: &Call, caller: &Caller, seen: HeadMark) -> Reply {
+    async fn answer_one(&self, call: &ClientCall, caller: &Caller, seen: HeadMark) -> Reply {
         let id = call.id.as_deref();
         let reply = self.perform(call, caller, seen).await;
         reply
@@ -458,11 +468,11 @@ impl Gateway {
     /// Checks that a call is allowed, and answers it from the old history or from this chain.
     async fn perform(
         &self,
-        call: &Call,
+        call: &ClientCall,
         caller: &Caller,
         seen: HeadMark,
     ) -> Result<Reply, Refused> {
-        if !matches!(call.kind, Kind::Invalid(_))
+        if !matches!(call.kind, CallKind::Invalid(_))
             && !self.access.allows(&caller.grant, &call.method)
         {
             return Err(not_allowed(call));
@@ -478,7 +488,7 @@ impl Gateway {
     /// Passes an allowed call to the part that answers its kind.
     async fn dispatch(
         &self,
-        call: &Call,
+        call: &ClientCall,
         caller: &Caller,
         seen: HeadMark,
     ) -> Result<Reply, Refused> {
@@ -488,31 +498,37 @@ impl Gateway {
         let chain = RemoteChain {
             relay,
             history: self.history.as_deref(),
-            id: id.unwrap_or("null"),
-            seen,
+            call_id: id.unwrap_or("null"),
+            min_head: seen,
         };
-        let route_for = |sender: Option<Address>| sender.map_or(Route::Pool, Route::Account);
+        let route_for =
+            |sender: Option<Address>| sender.map_or(NodeSelection::Pool, NodeSelection::Account);
 
         // Box the large futures of rare calls, or they would enlarge the future of every call.
         let route = match &call.kind {
-            Kind::Read if is_cheap(&call.method) && outbox::fits(id, &call.text) => {
-                Route::CheapRead
+            CallKind::Read if is_cheap(&call.method) && outbox::fits(id, &call.raw_json) => {
+                NodeSelection::CheapRead
             }
-            Kind::Read | Kind::History => Route::Read,
-            Kind::ByAddress => Route::ByAddress,
-            Kind::Once => Route::Once,
-            Kind::Sync(follower) => Route::Follower(*follower),
-            Kind::NextNonce(account) => Route::NextNonce(*account),
-            Kind::OfAccount(account) => Route::Account(*account),
-            Kind::Pool => route_for(relay.sent().last_sender(Instant::now())),
-            Kind::Transaction(hash) => route_for(relay.sent().sender(Instant::now(), hash)),
-            Kind::Invalid(error) => return Err(error.clone().into()),
+            CallKind::Read | CallKind::History => NodeSelection::Read,
+            CallKind::ByAddress => NodeSelection::ByAddress,
+            CallKind::Once => NodeSelection::Once,
+            CallKind::Sync(follower) => NodeSelection::Follower(*follower),
+            CallKind::NextNonce(account) => NodeSelection::NextNonce(*account),
+            CallKind::OfAccount(account) => NodeSelection::Account(*account),
+            CallKind::Pool => route_for(relay.sent().last_sender(Instant::now())),
+            CallKind::Transaction(hash) => route_for(relay.sent().sender(Instant::now(), hash)),
+            CallKind::Invalid(error) => return Err(error.clone().into()),
             // Admission has skipped this send, because its method was not allowed at that time.
-            Kind::Signed { .. } => return Err(not_allowed(call)),
-            Kind::Shed => return Err(admission::full().into()),
-            Kind::Send(sent) => {
-                let submission =
-                    Submission::new(relay, id, &call.text, sent, call.ticket.as_deref());
+            CallKind::Signed { .. } => return Err(not_allowed(call)),
+            CallKind::Shed => return Err(admission::full().into()),
+            CallKind::Send(sent) => {
+                let submission = Submission::new(
+                    relay,
+                    id,
+                    &call.raw_json,
+                    sent,
+                    call.in_flight_ticket.as_deref(),
+                );
                 let mut reply = submission.send(&seen, false).await;
                 admission::settle(call, &reply);
                 if let Some(finality) = &self.finality {
@@ -520,17 +536,17 @@ impl Gateway {
                 }
                 return Ok(reply);
             }
-            Kind::SendAndWait(sent) => {
-                return Box::pin(self.receipts.send_and_wait(relay, call, sent, &seen)).await;
+            CallKind::SendAndWait(sent) => {
+                return Box::pin(self.receipt_waiter.send_and_wait(relay, call, sent, &seen)).await;
             }
-            Kind::Receipt(hash) => {
+            CallKind::Receipt(hash) => {
                 let reply = self
-                    .receipts
+                    .receipt_waiter
                     .answer(relay, call, hash, caller.may_cache_nonces, &seen)
                     .await;
                 return Ok(reply);
             }
-            Kind::Filter(kind) => {
+            CallKind::Filter(kind) => {
                 let params = call.positional()?;
                 return Box::pin(self.filters.answer(
                     &chain,
@@ -540,17 +556,17 @@ impl Gateway {
                 ))
                 .await;
             }
-            Kind::Syncing => {
+            CallKind::Syncing => {
                 return Ok(Box::pin(self.freshness().answer_syncing(call, &seen)).await);
             }
-            Kind::Subscribe => {
+            CallKind::Subscribe => {
                 let params = call.positional()?;
                 return Box::pin(self.subscriptions.subscribe(&chain, subscriber, &params)).await;
             }
-            Kind::Unsubscribe => return unsubscribe(&chain, subscriber, &call.positional()?),
-            Kind::Accounts => match self.signer() {
+            CallKind::Unsubscribe => return unsubscribe(&chain, subscriber, &call.positional()?),
+            CallKind::Accounts => match self.signer() {
                 Some(signer) => return Ok(Box::pin(signer.use_account(call)).await),
-                None => Route::Read,
+                None => NodeSelection::Read,
             },
         };
         Ok(lookups::answer(relay, call, &route, &seen).await)
@@ -563,7 +579,7 @@ fn max_connections() -> usize {
     share_of_open_files(3, MIN_CONNECTIONS..=MAX_CONNECTIONS)
 }
 
-fn not_allowed(call: &Call) -> Refused {
+fn not_allowed(call: &ClientCall) -> Refused {
     unknown_method(&call.method)
         .because("method_not_allowed")
         .into()

@@ -35,22 +35,22 @@ use axolotl_jsonrpc::{
     error::{ErrorKind, RpcError},
     reasons::{BLOCK_NOT_HELD, HISTORY_UNAVAILABLE, NO_UPSTREAM, STATE_NOT_HELD},
 };
-use axolotl_service::{http_client::Trust, http_server::Connections};
+use axolotl_service::{http_client::TlsTrust, http_server::ConnectionTable};
 use futures::future::{BoxFuture, Either, select};
 use serde_json::json;
 use tokio::sync::Notify;
 
 pub use self::old_node::{OldEndpoint, OldEndpoints};
 use self::{
-    answer::{Limits, RawResult},
-    old_copy::OldCopy,
-    old_node::{OldNode, Session, Sources},
-    plan::{Key, Plan},
+    answer::{HistoryAnswerLimits, RawResult},
+    old_copy::OldChainCopy,
+    old_node::{OldChainSources, OldNode, OldNodeSession},
+    plan::{HistoryPlan, LookupHash},
 };
 use crate::{
-    call::Call,
+    call::ClientCall,
     config::{HistoryConfig, HistoryUrl},
-    relay::{NODE_WAIT, Relay, Route},
+    relay::{NODE_WAIT, NodeSelection, Relay},
     reply::{Refused, Reply},
     warnings::HistoryFault,
 };
@@ -61,42 +61,45 @@ use crate::{
 const UPSTREAM_CHECK_TTL: Duration = Duration::from_secs(1);
 
 /// The blocks below the origin.
-pub(crate) struct History {
+pub(crate) struct OldChainHistory {
     old_node: OldNode,
-    limits: Limits,
+    limits: HistoryAnswerLimits,
     /// Wakes the monitor when the old node has failed a client's call.
     call_failed: Notify,
     /// Whether the old node is a follower's upstream, which need not have any old block.
-    is_of_upstreams: bool,
+    is_served_by_upstreams: bool,
 }
 
 /// What the old chain has under a hash.
-enum Found<'a> {
+enum OldChainMatch<'a> {
     /// The result of the call, which itself shows that it belongs to an old block.
     Result(RawResult),
     /// The height of the block that the call is about.
-    Block(Session<'a>, u64),
+    Block(OldNodeSession<'a>, u64),
 }
 
-impl History {
+impl OldChainHistory {
     pub(crate) fn new(
         config: &HistoryConfig,
-        trust: Trust,
-        connections: Arc<Connections>,
+        trust: TlsTrust,
+        connections: Arc<ConnectionTable>,
     ) -> reqwest::Result<Self> {
-        let limits = Limits::new(config.max_answer_bytes, config.max_logs, connections);
+        let limits =
+            HistoryAnswerLimits::new(config.max_answer_bytes, config.max_logs, connections);
         let sources = match &config.url {
-            HistoryUrl::Directory(directory) => Sources::Copy(OldCopy::new(directory.clone())),
+            HistoryUrl::Directory(directory) => {
+                OldChainSources::Copy(OldChainCopy::new(directory.clone()))
+            }
             HistoryUrl::Node(url) => {
-                let endpoint = OldEndpoint::named(url, &config.outbound, trust)?;
-                Sources::Servers(Arc::new(move || vec![endpoint.clone()]))
+                let endpoint = OldEndpoint::named(url, &config.outbound_proxy, trust)?;
+                OldChainSources::Servers(Arc::new(move || vec![endpoint.clone()]))
             }
         };
         Ok(Self {
             old_node: OldNode::new(sources, limits.clone(), Duration::ZERO),
             limits,
             call_failed: Notify::new(),
-            is_of_upstreams: false,
+            is_served_by_upstreams: false,
         })
     }
 
@@ -105,29 +108,29 @@ impl History {
         upstreams: OldEndpoints,
         max_answer_bytes: usize,
         max_logs: usize,
-        connections: Arc<Connections>,
+        connections: Arc<ConnectionTable>,
     ) -> Self {
-        let limits = Limits::new(max_answer_bytes, max_logs, connections);
+        let limits = HistoryAnswerLimits::new(max_answer_bytes, max_logs, connections);
         Self {
             old_node: OldNode::new(
-                Sources::Servers(upstreams),
+                OldChainSources::Servers(upstreams),
                 limits.clone(),
                 UPSTREAM_CHECK_TTL,
             ),
             limits,
             call_failed: Notify::new(),
-            is_of_upstreams: true,
+            is_served_by_upstreams: true,
         }
     }
 
     /// Returns whether a call may be about the old chain. Until a node has reported the origin, any
     /// height may belong to the old chain.
-    pub(crate) fn concerns(relay: &Relay, call: &Call) -> bool {
+    pub(crate) fn concerns(relay: &Relay, call: &ClientCall) -> bool {
         let origin = relay
             .client
             .origin()
             .unwrap_or(Origin::at(Height(u64::MAX)));
-        Plan::of(call, origin).is_some()
+        HistoryPlan::of(call, origin).is_some()
     }
 
     /// Answers a call from the chain that it is about. `from_this_chain` answers the call from this
@@ -135,7 +138,7 @@ impl History {
     pub(crate) async fn answer(
         &self,
         relay: &Relay,
-        call: &Call,
+        call: &ClientCall,
         seen: &HeadMark,
         from_this_chain: BoxFuture<'_, Result<Reply, Refused>>,
     ) -> Result<Reply, Refused> {
@@ -145,7 +148,7 @@ impl History {
             return outcome;
         }
 
-        if self.is_of_upstreams {
+        if self.is_served_by_upstreams {
             return answer_without_history(relay, call, seen).await;
         }
         self.call_failed.notify_one();
@@ -155,7 +158,7 @@ impl History {
     async fn route(
         &self,
         relay: &Relay,
-        call: &Call,
+        call: &ClientCall,
         seen: &HeadMark,
         from_this_chain: BoxFuture<'_, Result<Reply, Refused>>,
     ) -> Result<Reply, Refused> {
@@ -165,41 +168,45 @@ impl History {
         let Some(origin) = relay.client.origin() else {
             return Ok(Reply::no_node());
         };
-        let Some(plan) = Plan::of(call, origin) else {
+        let Some(plan) = HistoryPlan::of(call, origin) else {
             return from_this_chain.await;
         };
 
         // Ask this chain first. For an old height or range, its node only validates the call.
         let reply = match plan {
-            Plan::Hash(_) => from_this_chain.await?,
-            _ => relay.relay(&call.text, &Route::Validate, seen).await,
+            HistoryPlan::Hash(_) => from_this_chain.await?,
+            _ => {
+                relay
+                    .relay(&call.raw_json, &NodeSelection::Validate, seen)
+                    .await
+            }
         };
         let reply = reply.prefetch().await;
 
         // A follower that reaches no upstream says so, and cannot ask one for old blocks either.
         let is_cut_off = |refusal: Refused| refusal.reason() == NO_UPSTREAM;
-        let has_no_source = self.is_of_upstreams && reply.refusal().is_some_and(is_cut_off);
+        let has_no_source = self.is_served_by_upstreams && reply.refusal().is_some_and(is_cut_off);
         if has_no_source || is_conclusive(&reply, plan) {
             return Ok(reply);
         }
 
         match plan {
-            Plan::Block(height) => {
+            HistoryPlan::Block(height) => {
                 self.read(&self.old_node.open(relay).await?, call, height)
                     .await
             }
-            Plan::Hash(key) => match self.locate(relay, call, key, seen).await? {
-                Some(Found::Result(result)) => self.write(call, &result).await,
-                Some(Found::Block(old, height)) => self.read(&old, call, height).await,
+            HistoryPlan::Hash(key) => match self.locate(relay, call, key, seen).await? {
+                Some(OldChainMatch::Result(result)) => self.write(call, &result).await,
+                Some(OldChainMatch::Block(old, height)) => self.read(&old, call, height).await,
                 None => Ok(reply),
             },
-            Plan::Range(range) => {
-                let search = ranges::Search {
-                    old: self.old_node.open(relay).await?,
+            HistoryPlan::Range(range) => {
+                let search = ranges::SplitRangeSearch {
+                    old_node_session: self.old_node.open(relay).await?,
                     limits: &self.limits,
                     relay,
                     call,
-                    seen,
+                    min_head: seen,
                     range,
                 };
                 search.answer().await
@@ -211,10 +218,10 @@ impl History {
     async fn locate(
         &self,
         relay: &Relay,
-        call: &Call,
-        key: Key,
+        call: &ClientCall,
+        key: LookupHash,
         seen: &HeadMark,
-    ) -> Result<Option<Found<'_>>, Refused> {
+    ) -> Result<Option<OldChainMatch<'_>>, Refused> {
         if lookup::is_known(relay, key, &call.method, seen).await {
             return Ok(None);
         }
@@ -241,9 +248,9 @@ impl History {
     async fn find(
         &self,
         relay: &Relay,
-        call: &Call,
-        key: Key,
-    ) -> Result<Option<Found<'_>>, Refused> {
+        call: &ClientCall,
+        key: LookupHash,
+    ) -> Result<Option<OldChainMatch<'_>>, Refused> {
         let old = self.old_node.open(relay).await?;
         let is_transaction = &*call.method == "eth_getTransactionByHash";
 
@@ -253,22 +260,29 @@ impl History {
                 .call(&call.method, &plan::forwarded_params(call)?)
                 .await??;
             if let Some(height) = result.block_number() {
-                return Ok((height <= old.last_height).then_some(Found::Result(result)));
+                return Ok(
+                    (height <= old.old_chain_last_height).then_some(OldChainMatch::Result(result))
+                );
             }
 
             // A missing receipt may be a gap in the old node's data, which only the lookup of the
             // transaction below can show. An upstream has already made that lookup.
-            if (is_transaction || self.is_of_upstreams) && result.is_null() {
+            if (is_transaction || self.is_served_by_upstreams) && result.is_null() {
                 return Ok(None);
             }
         }
 
         let height = old.height_of(key).await?;
-        Ok(height.map(|height| Found::Block(old, height)))
+        Ok(height.map(|height| OldChainMatch::Block(old, height)))
     }
 
     /// Forwards a call about the old block at `height`.
-    async fn read(&self, old: &Session<'_>, call: &Call, height: u64) -> Result<Reply, Refused> {
+    async fn read(
+        &self,
+        old: &OldNodeSession<'_>,
+        call: &ClientCall,
+        height: u64,
+    ) -> Result<Reply, Refused> {
         let result = old
             .call(&call.method, &plan::forwarded_params(call)?)
             .await??;
@@ -290,7 +304,7 @@ impl History {
         self.write(call, &result).await
     }
 
-    async fn write(&self, call: &Call, result: &RawResult) -> Result<Reply, Refused> {
+    async fn write(&self, call: &ClientCall, result: &RawResult) -> Result<Reply, Refused> {
         let mut out = self.limits.begin(call)?;
         out.push(result.as_ref())?;
         Ok(answer::finish(out).await?)
@@ -302,12 +316,16 @@ impl History {
 /// would answer `null`, from which a payment system could conclude that it may pay again.
 async fn answer_without_history(
     relay: &Relay,
-    call: &Call,
+    call: &ClientCall,
     seen: &HeadMark,
 ) -> Result<Reply, Refused> {
     let origin = relay.client.origin().unwrap_or_default();
-    let Some(Plan::Hash(Key::Block(hash) | Key::Transaction(hash))) = Plan::of(call, origin) else {
-        return Ok(relay.relay(&call.text, &Route::Read, seen).await);
+    let Some(HistoryPlan::Hash(LookupHash::Block(hash) | LookupHash::Transaction(hash))) =
+        HistoryPlan::of(call, origin)
+    else {
+        return Ok(relay
+            .relay(&call.raw_json, &NodeSelection::Read, seen)
+            .await);
     };
 
     let message = format!(
@@ -319,14 +337,14 @@ async fn answer_without_history(
 }
 
 /// Returns whether the reply of this chain's nodes stands, whatever the old node has.
-fn is_conclusive(reply: &Reply, plan: Plan) -> bool {
+fn is_conclusive(reply: &Reply, plan: HistoryPlan) -> bool {
     match (reply.refusal(), plan) {
         _ if !reply.status.is_success() => true,
         (Some(refusal), _) if [BLOCK_NOT_HELD, STATE_NOT_HELD].contains(&refusal.reason()) => false,
         // As in geth, "not found" has no code of its own.
-        (Some(refusal), Plan::Hash(_)) => refusal.code != ErrorKind::Server as i64,
+        (Some(refusal), HistoryPlan::Hash(_)) => refusal.code != ErrorKind::Server as i64,
         (Some(_), _) => true,
-        (None, Plan::Hash(_)) => !reply.is_null(),
+        (None, HistoryPlan::Hash(_)) => !reply.is_null(),
         (None, _) => false,
     }
 }

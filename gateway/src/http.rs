@@ -12,11 +12,11 @@ use axolotl_pages::explorer;
 use axolotl_service::{
     besu_probe::besu_probe,
     http_server::{
-        Body, Connection,
+        BudgetedBody, Connection,
         websocket::{is_requested, upgrade},
     },
     refusals::Requester,
-    rpc_access::{Grant, Unauthorized, challenge},
+    rpc_access::{AccessGrant, Unauthorized, challenge},
 };
 use axolotl_shares::{ClientPath, FORWARDED_FOR};
 use axum::{
@@ -36,7 +36,7 @@ use crate::{
     gateway::{BODY_TIMEOUT, Caller, Gateway, MAX_BODY_BYTES},
     nonce_cache,
     reply::Reply,
-    websocket::Socket,
+    websocket::GatewayWebSocket,
 };
 
 /// The maximum size of a request to the faucet, which names only one address.
@@ -55,7 +55,7 @@ pub(crate) fn routes(gateway: Gateway) -> Router {
     let is_allowed_origin = move |origin: &HeaderValue, _: &Parts| {
         origin
             .to_str()
-            .is_ok_and(|origin| cors_gateway.origins.allow(origin))
+            .is_ok_and(|origin| cors_gateway.cors_origins.allow(origin))
     };
 
     // No `allow_credentials`: pages could then use a password that the browser has cached.
@@ -117,12 +117,12 @@ async fn status(State(gateway): State<Gateway>) -> Response {
     let unready: Vec<_> = nodes
         .iter()
         .filter(|node| node.address().is_none() || !node.is_ready())
-        .map(|node| &node.place.name)
+        .map(|node| &node.endpoints.name)
         .collect();
     if !unready.is_empty() {
         status["unready_nodes"] = json!(unready);
     }
-    if let Some(warning) = gateway.republishing {
+    if let Some(warning) = gateway.private_chain_exposure {
         status["republishing"] = json!(warning.to_string());
     }
     Json(status).into_response()
@@ -139,7 +139,7 @@ fn check_origin(gateway: &Gateway, headers: &HeaderMap) -> Result<(), RpcError> 
     };
     let origin = origin.to_str().unwrap_or_default();
 
-    if gateway.origins.allow(origin) {
+    if gateway.cors_origins.allow(origin) {
         Ok(())
     } else {
         Err(RpcError::invalid_request(format!(
@@ -149,18 +149,20 @@ fn check_origin(gateway: &Gateway, headers: &HeaderMap) -> Result<(), RpcError> 
 }
 
 /// Returns the rights of a request, or refuses one that may not use the gateway.
-fn admit(gateway: &Gateway, request: &Request) -> Result<Grant, (StatusCode, RpcError)> {
+fn admit(gateway: &Gateway, request: &Request) -> Result<AccessGrant, (StatusCode, RpcError)> {
     let access = &gateway.access;
     let headers = request.headers();
     let address = request.extensions().get().map(Connection::address);
 
     if let Err(refusal) = check_origin(gateway, headers) {
         let reason = Unauthorized::OriginNotListed.code();
-        access.refusals.note(reason, Requester::at(address));
+        access
+            .refusals
+            .record(reason, Requester::from_address(address));
         return Err((StatusCode::FORBIDDEN, refusal));
     }
 
-    let admitted = access.admit_from(&gateway.origins, headers, address, SystemTime::now());
+    let admitted = access.admit_from(&gateway.cors_origins, headers, address, SystemTime::now());
     admitted.map_err(|why| {
         let error = RpcError::invalid_request(why.to_string()).because(why.code());
         (StatusCode::UNAUTHORIZED, error)
@@ -204,7 +206,7 @@ async fn greet(
         Ok(grant) => grant,
         Err((status, why)) => return refuse(status, why),
     };
-    let Some(websocket_slot) = gateway.websockets.take(connection.address()) else {
+    let Some(websocket_slot) = gateway.websocket_permits.take(connection.address()) else {
         let text = "limit exceeded: too many WebSocket connections to the gateway, in total or from your address; use HTTP, or \
              another gateway";
         return refuse(
@@ -216,17 +218,17 @@ async fn greet(
     let seen = seen_head(request.headers());
     let served_connection = connection.clone();
     let gateway = gateway.for_request(request.extensions().get());
-    let socket = Socket {
+    let socket = GatewayWebSocket {
         gateway,
         client: client_of(Some(&connection), request.headers()),
         grant,
-        seen,
+        min_head: seen,
     };
     upgrade(
         request,
         &connection,
         move |mut reader, mut writer| async move {
-            let server = &socket.gateway.sockets;
+            let server = &socket.gateway.websocket_server;
             server
                 .serve(&socket, &served_connection, &mut reader, &mut writer)
                 .await;
@@ -240,10 +242,12 @@ async fn read_body(
     gateway: &Gateway,
     request: Request,
     max_bytes: usize,
-) -> Result<Body, (StatusCode, RpcError)> {
+) -> Result<BudgetedBody, (StatusCode, RpcError)> {
     let mut body = request.into_body();
     let deadline = Instant::now() + BODY_TIMEOUT;
-    let read = gateway.bodies.read(&mut body, max_bytes, deadline, None);
+    let read = gateway
+        .body_budget
+        .read(&mut body, max_bytes, deadline, None);
     read.await.map_err(|error| RpcError::unread_body(&error))
 }
 
@@ -260,7 +264,7 @@ async fn answer(
 
     let client = client_of(connection.as_deref(), request.headers());
     let seen_by_client = seen_head(request.headers());
-    let newest = gateway.newest(seen_by_client);
+    let newest = gateway.newest_head(seen_by_client);
     let may_cache_nonces = nonce_cache::may_cache(request.headers());
     let gateway = gateway.for_request(request.extensions().get());
     let body = match read_body(&gateway, request, MAX_BODY_BYTES).await {
@@ -356,7 +360,7 @@ async fn faucet(State(gateway): State<Gateway>, request: Request) -> Response {
         let signer = gateway
             .signer()
             .ok_or((404, no_faucet_message.to_owned()))?;
-        signer.give(address).await
+        signer.pay_from_faucet(address).await
     };
 
     match payout.await {
@@ -377,7 +381,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_head_travels_as_header_or_cookie() {
+    fn the_last_head_a_client_saw_is_read_from_a_header_or_a_cookie() {
         let mark = "abababab.3.4711";
         let of = |name: HeaderName, value: &str| {
             let mut headers = HeaderMap::new();

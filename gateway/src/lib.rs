@@ -87,8 +87,8 @@ mod warnings;
 mod watch;
 mod websocket;
 
-pub use config::{Config, DevAccounts, GatewayArgs, HistoryUrl, MAX_RECEIPT_DELAY};
-pub use embedded::{Embedded, EmbeddedConfig, EmbeddedRequest};
+pub use config::{DevAccountsMode, GatewayArgs, GatewayConfig, HistoryUrl, MAX_RECEIPT_DELAY};
+pub use embedded::{EmbeddedConfig, EmbeddedGateway, EmbeddedRequest};
 pub use history::{OldEndpoint, OldEndpoints};
 pub use local::LocalNode;
 pub use metrics::{EmbeddedMetrics, declared_metrics};

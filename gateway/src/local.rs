@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 
 use crate::{
     client::{batch_of, unbatch},
-    reply::{Reply, Silence},
+    reply::{NoAnswerReason, Reply},
 };
 
 /// A node's JSON-RPC server, as one client or the gateway itself calls it.
@@ -29,7 +29,7 @@ impl dyn LocalNode {
         &self,
         calls: &[Bytes],
         seen: &HeadMark,
-    ) -> Vec<Result<Reply, Silence>> {
+    ) -> Vec<Result<Reply, NoAnswerReason>> {
         if let [call] = calls {
             return vec![Ok(self.call(call, seen).await)];
         }

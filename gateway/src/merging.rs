@@ -19,13 +19,13 @@ const BACK_OFF_READS: usize = 8;
 
 /// Counts the cheap reads under way.
 #[derive(Debug, Default)]
-pub(crate) struct ReadCount(AtomicUsize);
+pub(crate) struct CheapReadCounter(AtomicUsize);
 
-impl ReadCount {
+impl CheapReadCounter {
     /// Counts a read until the guard is dropped.
-    pub(crate) fn begin(&self) -> ReadGuard<'_> {
+    pub(crate) fn begin(&self) -> CheapReadGuard<'_> {
         let is_one_of_many = self.0.fetch_add(1, Relaxed) >= FEW_READS;
-        ReadGuard {
+        CheapReadGuard {
             count: &self.0,
             is_one_of_many,
         }
@@ -33,12 +33,12 @@ impl ReadCount {
 }
 
 /// A cheap read under way.
-pub(crate) struct ReadGuard<'a> {
+pub(crate) struct CheapReadGuard<'a> {
     count: &'a AtomicUsize,
     pub(crate) is_one_of_many: bool,
 }
 
-impl Drop for ReadGuard<'_> {
+impl Drop for CheapReadGuard<'_> {
     fn drop(&mut self) {
         self.count.fetch_sub(1, Relaxed);
     }

@@ -2,8 +2,10 @@
 
 use std::{ops::Deref, sync::atomic::AtomicU64, time::Duration};
 
-use axolotl_metrics::{CALL_BUCKETS, Catalog, Declaration, declarations};
-use axolotl_service::{proc_fs, refusals::Refusals, rpc_access::TokenMetrics, tls::Expiry};
+use axolotl_metrics::{CALL_BUCKETS, MetricCatalog, MetricDeclaration, declarations};
+use axolotl_service::{
+    proc_fs, refusals::RefusalRecorder, rpc_access::TokenMetrics, tls::CertificateExpiry,
+};
 use parking_lot::Mutex;
 use prometheus_client::{
     encoding::text::encode,
@@ -17,12 +19,12 @@ use crate::nodes::Nodes;
 #[derive(Debug)]
 pub(crate) struct Metrics {
     registry: Mutex<Registry>,
-    series: Series,
+    series: GatewayMetricSeries,
 }
 
 /// Counters, gauges and histograms.
 #[derive(Clone, Debug)]
-pub(crate) struct Series {
+pub(crate) struct GatewayMetricSeries {
     /// Requests of clients.
     pub(crate) requests: Counter,
     /// Calls that were made again at another node.
@@ -40,7 +42,7 @@ pub(crate) struct Series {
     resident_bytes: Gauge<u64, AtomicU64>,
 }
 
-impl Default for Series {
+impl Default for GatewayMetricSeries {
     fn default() -> Self {
         Self {
             requests: Counter::default(),
@@ -58,11 +60,11 @@ impl Default for Series {
 
 /// The metrics of a gateway inside a follower. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct EmbeddedMetrics(Series);
+pub struct EmbeddedMetrics(GatewayMetricSeries);
 
 impl EmbeddedMetrics {
     /// Declares and registers the gauges for warnings. The follower counts its calls itself.
-    pub fn declare(&self, catalog: &mut Catalog<'_>) {
+    pub fn declare(&self, catalog: &mut MetricCatalog<'_>) {
         self.0.declare_warnings(catalog);
     }
 }
@@ -76,7 +78,7 @@ impl Default for Metrics {
 impl From<EmbeddedMetrics> for Metrics {
     fn from(EmbeddedMetrics(series): EmbeddedMetrics) -> Self {
         let mut registry = Registry::default();
-        series.declare(&mut Catalog::new(&mut registry));
+        series.declare(&mut MetricCatalog::new(&mut registry));
         Self {
             registry: Mutex::new(registry),
             series,
@@ -85,15 +87,15 @@ impl From<EmbeddedMetrics> for Metrics {
 }
 
 impl Deref for Metrics {
-    type Target = Series;
+    type Target = GatewayMetricSeries;
 
-    fn deref(&self) -> &Series {
+    fn deref(&self) -> &GatewayMetricSeries {
         &self.series
     }
 }
 
-impl Series {
-    fn declare(&self, catalog: &mut Catalog<'_>) {
+impl GatewayMetricSeries {
+    fn declare(&self, catalog: &mut MetricCatalog<'_>) {
         let counters = [
             (
                 "axolotl_gateway_requests_total",
@@ -140,7 +142,7 @@ impl Series {
         );
     }
 
-    fn declare_warnings(&self, catalog: &mut Catalog<'_>) {
+    fn declare_warnings(&self, catalog: &mut MetricCatalog<'_>) {
         catalog.gauge(
             "axolotl_gateway_warnings",
             &[],
@@ -163,20 +165,20 @@ impl Series {
 
 impl Metrics {
     /// Adds the expiry time of the gateway's certificate.
-    pub(crate) fn add_expiry(&self, expiry: &Expiry) {
+    pub(crate) fn add_expiry(&self, expiry: &CertificateExpiry) {
         let mut registry = self.registry.lock();
-        expiry.declare(&mut Catalog::new(&mut registry));
+        expiry.declare(&mut MetricCatalog::new(&mut registry));
     }
 
     /// Adds the metrics of the clients' tokens.
     pub(crate) fn add_tokens(&self, tokens: &TokenMetrics) {
         let mut registry = self.registry.lock();
-        tokens.declare(&mut Catalog::new(&mut registry));
+        tokens.declare(&mut MetricCatalog::new(&mut registry));
     }
 
-    pub(crate) fn add_refusals(&self, refusals: &Refusals) {
+    pub(crate) fn add_refusals(&self, refusals: &RefusalRecorder) {
         let mut registry = self.registry.lock();
-        refusals.declare(&mut Catalog::new(&mut registry));
+        refusals.declare(&mut MetricCatalog::new(&mut registry));
     }
 
     /// Returns the text form with current values.
@@ -193,12 +195,12 @@ impl Metrics {
 }
 
 /// Returns the declarations of all metrics of the gateway.
-pub fn declared_metrics() -> Vec<Declaration> {
+pub fn declared_metrics() -> Vec<MetricDeclaration> {
     declarations(|catalog| {
-        Series::default().declare(catalog);
-        Expiry::default().declare(catalog);
+        GatewayMetricSeries::default().declare(catalog);
+        CertificateExpiry::default().declare(catalog);
         TokenMetrics::default().declare(catalog);
-        Refusals::default().declare(catalog);
+        RefusalRecorder::default().declare(catalog);
     })
 }
 

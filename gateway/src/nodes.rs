@@ -44,53 +44,53 @@ pub(crate) struct NodeEndpoints {
 /// A node, and what the gateway has observed about it.
 #[derive(Debug)]
 pub(crate) struct Node {
-    pub(crate) place: NodeEndpoints,
+    pub(crate) endpoints: NodeEndpoints,
     pub(crate) outbox: Arc<Outbox>,
     pub(crate) lanes: ReadLanes,
     /// Address at which the node answers and has caught up; `None` while it does not.
-    address: watch::Sender<Option<Arc<str>>>,
+    callable_address: watch::Sender<Option<Arc<str>>>,
     head: Mutex<HeadMark>,
     /// The height from which the node holds every block, according to its last status.
     oldest_height: AtomicU64,
     has_full_history: AtomicBool,
     /// Whether the node has reported a head that no other node reached in time. Its heads are not
     /// trusted until another node confirms them.
-    is_doubted: AtomicBool,
+    is_head_doubted: AtomicBool,
     /// Whether transactions that the node accepts get into blocks. A node that has just started is
     /// not ready, because it is not connected to any other yet.
     is_ready: AtomicBool,
-    was_ready: AtomicBool,
+    was_ever_ready: AtomicBool,
     calls_in_flight: AtomicUsize,
-    answered_at: Mutex<Option<Instant>>,
+    last_answered_at: Mutex<Option<Instant>>,
 }
 
 impl Node {
     pub(crate) fn new(place: NodeEndpoints) -> Arc<Self> {
         Arc::new(Self {
-            place,
+            endpoints: place,
             outbox: Arc::default(),
             lanes: ReadLanes::closed(),
-            address: watch::Sender::new(None),
+            callable_address: watch::Sender::new(None),
             head: Mutex::default(),
             oldest_height: AtomicU64::new(0),
             has_full_history: AtomicBool::new(true),
-            is_doubted: AtomicBool::new(false),
+            is_head_doubted: AtomicBool::new(false),
             is_ready: AtomicBool::new(false),
-            was_ready: AtomicBool::new(false),
+            was_ever_ready: AtomicBool::new(false),
             calls_in_flight: AtomicUsize::new(0),
-            answered_at: Mutex::default(),
+            last_answered_at: Mutex::default(),
         })
     }
 
     /// Returns the address at which to call the node, or `None` while it is not callable.
     pub(crate) fn address(&self) -> Option<Arc<str>> {
-        self.address.borrow().clone()
+        self.callable_address.borrow().clone()
     }
 
     /// Records that the node can be called at an address, or that it cannot. Returns whether the
     /// address changed.
     pub(crate) fn set_address(&self, address: Option<Arc<str>>) -> bool {
-        self.address.send_if_modified(|current| {
+        self.callable_address.send_if_modified(|current| {
             let has_changed = *current != address;
             *current = address;
             has_changed
@@ -105,19 +105,19 @@ impl Node {
     /// Records whether transactions that the node takes get into blocks.
     pub(crate) fn set_ready(&self, is_ready: bool) {
         self.is_ready.store(is_ready, Ordering::Relaxed);
-        self.was_ready.fetch_or(is_ready, Ordering::Relaxed);
+        self.was_ever_ready.fetch_or(is_ready, Ordering::Relaxed);
     }
 
     /// Returns whether this gateway has ever seen the node ready. A node that never was may be far
     /// behind without knowing, like the replacement for validators that are all down. A gateway
     /// that has just started knows no head by which it could notice that.
     pub(crate) fn was_ready(&self) -> bool {
-        self.was_ready.load(Ordering::Relaxed)
+        self.was_ever_ready.load(Ordering::Relaxed)
     }
 
     /// Resolves when the node can no longer be called.
     pub(crate) async fn lost(&self) {
-        let mut address = self.address.subscribe();
+        let mut address = self.callable_address.subscribe();
         // The sender lives as long as this node.
         let _ = address.wait_for(Option::is_none).await;
     }
@@ -132,7 +132,7 @@ impl Node {
     }
 
     /// Records the height from which the node holds every block.
-    pub(crate) fn set_oldest(&self, height: Height, origin: Origin) {
+    pub(crate) fn set_oldest_height(&self, height: Height, origin: Origin) {
         self.has_full_history
             .store(origin.is_history_complete(height), Ordering::Relaxed);
         self.oldest_height.store(height.0, Ordering::Relaxed);
@@ -151,7 +151,7 @@ impl Node {
 
     /// Returns when the node last answered a call.
     pub(crate) fn answered_at(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.answered_at.lock()
+        self.last_answered_at.lock()
     }
 
     /// Counts a call until the guard is dropped.
@@ -203,7 +203,7 @@ pub(crate) struct Nodes {
     /// Spreads reads over nodes that are equally suitable.
     round_robin_counter: AtomicUsize,
     /// Incremented whenever a node becomes callable, which wakes the requests that wait for a node.
-    nodes_found: watch::Sender<u64>,
+    became_callable_count: watch::Sender<u64>,
 }
 
 impl Nodes {
@@ -214,10 +214,13 @@ impl Nodes {
 
     /// Replaces the list of nodes, and returns the nodes that were removed. A node whose endpoints
     /// are unchanged keeps its state.
-    pub(crate) fn follow(&self, places: impl Iterator<Item = NodeEndpoints>) -> Vec<Arc<Node>> {
+    pub(crate) fn replace_list(
+        &self,
+        places: impl Iterator<Item = NodeEndpoints>,
+    ) -> Vec<Arc<Node>> {
         let old_nodes = self.all();
         let reuse_or_create = |endpoints: NodeEndpoints| {
-            let existing = old_nodes.iter().find(|node| node.place == endpoints);
+            let existing = old_nodes.iter().find(|node| node.endpoints == endpoints);
             existing.cloned().unwrap_or_else(|| Node::new(endpoints))
         };
         let new_nodes: Arc<[Arc<Node>]> = places.take(MAX_NODES).map(reuse_or_create).collect();
@@ -251,8 +254,8 @@ impl Nodes {
     pub(crate) fn found(&self, node: &Node, address: &str, head: HeadMark) {
         node.note_head(head);
         if node.set_address(Some(address.into())) {
-            tracing::info!(node = %node.place.name, address = url_secrets::shown(address), height = head.height(), "node is responding");
-            self.nodes_found.send_modify(|count| *count += 1);
+            tracing::info!(node = %node.endpoints.name, address = url_secrets::shown(address), height = head.height(), "node is responding");
+            self.became_callable_count.send_modify(|count| *count += 1);
         }
     }
 
@@ -277,7 +280,7 @@ impl Nodes {
 
     /// Returns whether an answer that a node gives at this head may be shown to clients.
     fn trusts_head(&self, node: &Node, head: &HeadMark) -> bool {
-        self.is_credible(head) && !node.is_doubted.load(Ordering::Relaxed)
+        self.is_credible(head) && !node.is_head_doubted.load(Ordering::Relaxed)
     }
 
     /// Returns whether a node is ready and has a trusted head. If no second node confirms that
@@ -292,7 +295,7 @@ impl Nodes {
 
     /// Records the head of a node's answer, and raises the shown head to it if it is trusted.
     /// Returns whether later reads are guaranteed to be at least as new as this answer.
-    pub(crate) fn show(&self, node: &Node, head: HeadMark) -> bool {
+    pub(crate) fn record_answer_head(&self, node: &Node, head: HeadMark) -> bool {
         node.note_head(head);
         let is_trusted = self.trusts_head(node, &head);
 
@@ -323,7 +326,7 @@ impl Nodes {
         // A node is trusted again once its head is confirmed.
         let all = self.all();
         for node in all.iter().filter(|node| common.reaches(&node.head())) {
-            node.is_doubted.store(false, Ordering::Relaxed);
+            node.is_head_doubted.store(false, Ordering::Relaxed);
         }
 
         let mut agreement = self.head_agreement.lock();
@@ -347,8 +350,8 @@ impl Nodes {
                 // Doubt the nodes that claim the unconfirmed head, and go back to the common head.
                 let head = pending.shown_head;
                 for node in all.iter().filter(|node| node.head().reaches(&head)) {
-                    node.is_doubted.store(true, Ordering::Relaxed);
-                    tracing::warn!(node = %node.place.name, %head, %common, "ignoring a head that no other node confirms");
+                    node.is_head_doubted.store(true, Ordering::Relaxed);
+                    tracing::warn!(node = %node.endpoints.name, %head, %common, "ignoring a head that no other node confirms");
                 }
                 agreement.pending_confirmation = None;
                 self.shown_head.send_replace(common);
@@ -365,12 +368,12 @@ impl Nodes {
     }
 
     /// Subscribes to the newest head that any client was shown.
-    pub(crate) fn follow_shown(&self) -> watch::Receiver<HeadMark> {
+    pub(crate) fn subscribe_to_head(&self) -> watch::Receiver<HeadMark> {
         self.shown_head.subscribe()
     }
 
-    /// Returns whether [`Self::follow_shown`] has any subscriber.
-    pub(crate) fn has_followers(&self) -> bool {
+    /// Returns whether [`Self::subscribe_to_head`] has any subscriber.
+    pub(crate) fn has_head_subscribers(&self) -> bool {
         self.shown_head.receiver_count() > 0
     }
 
@@ -389,7 +392,12 @@ impl Nodes {
         nodes.sort_by_cached_key(|node| {
             let is_behind = !node.head().reaches(seen);
             let calls = node.calls_in_flight.load(Ordering::Relaxed);
-            (is_behind, !node.is_ready(), !node.place.is_observer, calls)
+            (
+                is_behind,
+                !node.is_ready(),
+                !node.endpoints.is_observer,
+                calls,
+            )
         });
         nodes
     }
@@ -429,8 +437,12 @@ impl Nodes {
         let mut nodes = self.callable();
         nodes.sort_by_cached_key(|node| {
             let mut hasher = DefaultHasher::new();
-            (account, &node.place.name).hash(&mut hasher);
-            (!node.is_ready(), node.place.is_observer, hasher.finish())
+            (account, &node.endpoints.name).hash(&mut hasher);
+            (
+                !node.is_ready(),
+                node.endpoints.is_observer,
+                hasher.finish(),
+            )
         });
         nodes
     }
@@ -441,11 +453,11 @@ impl Nodes {
         let mut nodes = self.callable();
         nodes.sort_by_cached_key(|node| {
             let mut hasher = DefaultHasher::new();
-            (follower, &node.place.name).hash(&mut hasher);
+            (follower, &node.endpoints.name).hash(&mut hasher);
             (
                 !node.is_ready(),
                 !node.holds_all(),
-                !node.place.is_observer,
+                !node.endpoints.is_observer,
                 hasher.finish(),
             )
         });
@@ -461,14 +473,14 @@ impl Nodes {
     pub(crate) fn callable(&self) -> Vec<Arc<Node>> {
         self.all()
             .iter()
-            .filter(|node| node.address.borrow().is_some())
+            .filter(|node| node.callable_address.borrow().is_some())
             .cloned()
             .collect()
     }
 
     /// Waits until a node is callable, for at most `max_wait`.
     pub(crate) async fn wait_for_one(&self, max_wait: Duration) {
-        let mut nodes_found = self.nodes_found.subscribe();
+        let mut nodes_found = self.became_callable_count.subscribe();
         if self.callable().is_empty() {
             // The result is not needed, because the caller fetches the list of nodes again.
             let _ = timeout(max_wait, nodes_found.changed()).await;
@@ -521,19 +533,22 @@ mod tests {
     fn four() -> Nodes {
         let nodes = Nodes::default();
         let names = ["node1", "node2", "node3", "node4"];
-        nodes.follow(names.into_iter().map(|name| place(name, name == "node3")));
+        nodes.replace_list(names.into_iter().map(|name| place(name, name == "node3")));
         for node in nodes.all().iter() {
-            nodes.found(node, &node.place.urls[0], head(7));
+            nodes.found(node, &node.endpoints.urls[0], head(7));
         }
         nodes
     }
 
     fn names(nodes: &[Arc<Node>]) -> Vec<&str> {
-        nodes.iter().map(|node| node.place.name.as_str()).collect()
+        nodes
+            .iter()
+            .map(|node| node.endpoints.name.as_str())
+            .collect()
     }
 
     #[test]
-    fn reads_go_where_the_head_is_and_to_observers_first() {
+    fn reads_prefer_nodes_that_have_the_requested_head_then_observers_then_the_least_busy() {
         let nodes = four();
         assert_eq!(names(&nodes.for_reads(&head(7)))[0], "node3");
         let all = nodes.all();
@@ -555,21 +570,21 @@ mod tests {
     fn a_cut_off_observer_gets_reads_last() {
         let nodes = four();
         for node in nodes.all().iter() {
-            node.set_ready(!node.place.is_observer);
+            node.set_ready(!node.endpoints.is_observer);
         }
 
         assert_eq!(names(&nodes.for_reads(&head(7)))[3], "node3");
     }
 
     #[test]
-    fn a_ready_node_is_not_current_while_no_other_confirms_its_head() {
+    fn a_ready_node_does_not_count_as_up_to_date_if_no_other_node_confirms_its_head_in_time() {
         let nodes = four();
         let all = nodes.all();
         let start = Instant::now();
         assert!(!nodes.has_current());
 
         all[0].set_ready(true);
-        nodes.show(&all[0], head(50));
+        nodes.record_answer_head(&all[0], head(50));
         nodes.review(start);
         assert!(nodes.has_current(), "others may still get there");
 
@@ -585,11 +600,11 @@ mod tests {
     }
 
     #[test]
-    fn old_blocks_are_looked_up_where_most_of_the_chain_is() {
+    fn lookups_of_old_blocks_prefer_the_nodes_with_the_longest_history() {
         let nodes = four();
         let all = nodes.all();
         for (node, oldest) in all.iter().zip([900, 1, 500, 0]) {
-            node.set_oldest(Height(oldest), Origin::ZERO);
+            node.set_oldest_height(Height(oldest), Origin::ZERO);
         }
         for _ in 0..4 {
             let order = nodes.for_batches(&head(7));
@@ -614,17 +629,17 @@ mod tests {
     }
 
     #[test]
-    fn a_head_that_only_one_node_shows_does_not_keep_the_others_from_answering() {
+    fn a_head_that_only_one_node_reports_is_refused_or_withdrawn_after_a_timeout() {
         let nodes = four();
         let all = nodes.all();
         let start = Instant::now();
         let after = |seconds| start + Duration::from_secs(seconds);
         nodes.review(start);
-        assert!(!nodes.show(&all[0], head(7 + MAX_LAG + 1)));
+        assert!(!nodes.record_answer_head(&all[0], head(7 + MAX_LAG + 1)));
         assert_eq!(nodes.shown(), HeadMark::default(), "too far ahead");
 
         let false_epoch = HeadMark::new(&axolotl_common::Hash([1; 32]), Epoch(u64::MAX), Height(8));
-        assert!(!nodes.show(&all[0], false_epoch));
+        assert!(!nodes.record_answer_head(&all[0], false_epoch));
         assert_eq!(
             nodes.shown(),
             HeadMark::default(),
@@ -632,35 +647,35 @@ mod tests {
         );
 
         let lie = head(50);
-        nodes.show(&all[1], head(8));
-        nodes.show(&all[0], lie);
+        nodes.record_answer_head(&all[1], head(8));
+        nodes.record_answer_head(&all[0], lie);
         assert_eq!(nodes.shown(), lie);
         nodes.review(after(1));
         nodes.review(after(3));
         assert_eq!(nodes.shown(), lie, "others may still get there");
         nodes.review(after(4));
         assert_eq!(nodes.shown(), head(8));
-        assert!(!nodes.show(&all[0], lie));
-        assert!(nodes.show(&all[0], head(8)), "it is no newer");
-        nodes.show(&all[2], head(9));
+        assert!(!nodes.record_answer_head(&all[0], lie));
+        assert!(nodes.record_answer_head(&all[0], head(8)), "it is no newer");
+        nodes.record_answer_head(&all[2], head(9));
         assert_eq!(nodes.shown(), head(9), "the liar does not count any more");
 
         // A node that was only the first one counts again when others are there.
         let epoch = HeadMark::new(&axolotl_common::Hash([1; 32]), Epoch(1), Height(9));
-        all[1].is_doubted.store(true, Ordering::Relaxed);
+        all[1].is_head_doubted.store(true, Ordering::Relaxed);
         all[1].note_head(epoch);
         all[2].note_head(epoch);
         nodes.review(after(5));
-        nodes.show(&all[1], epoch);
+        nodes.record_answer_head(&all[1], epoch);
         assert_eq!(nodes.shown(), epoch);
     }
 
     #[test]
-    fn of_two_nodes_the_one_that_is_stuck_does_not_take_the_head_back() {
+    fn with_two_nodes_the_reported_head_does_not_fall_back_to_that_of_a_stuck_node() {
         let nodes = four();
-        nodes.follow([place("node1", false), place("node2", false)].into_iter());
+        nodes.replace_list([place("node1", false), place("node2", false)].into_iter());
         let (all, start) = (nodes.all(), Instant::now());
-        nodes.show(&all[0], head(500));
+        nodes.record_answer_head(&all[0], head(500));
         for seconds in [0, 10, 20] {
             nodes.review(start + Duration::from_secs(seconds));
             assert_eq!(nodes.shown(), head(500));
@@ -673,10 +688,10 @@ mod tests {
     }
 
     #[test]
-    fn an_account_stays_with_its_node() {
+    fn an_account_is_routed_to_the_same_node_while_that_node_is_available() {
         let nodes = four();
         let accounts: Vec<Address> = (0..200).map(Address::repeat_byte).collect();
-        let first = |account: &Address| nodes.for_account(account)[0].place.name.clone();
+        let first = |account: &Address| nodes.for_account(account)[0].endpoints.name.clone();
         let before: Vec<String> = accounts.iter().map(first).collect();
         assert!(!before.contains(&"node3".to_owned()), "observers come last");
         for name in ["node1", "node2", "node4"] {
@@ -696,7 +711,7 @@ mod tests {
     fn a_new_node_list_keeps_the_state_of_unchanged_nodes() {
         let nodes = four();
         let (first, last) = (nodes.all()[0].clone(), nodes.all()[3].clone());
-        let gone = nodes.follow([place("node1", false), place("node5", false)].into_iter());
+        let gone = nodes.replace_list([place("node1", false), place("node5", false)].into_iter());
         assert!(Arc::ptr_eq(&first, &nodes.all()[0]));
         assert!(gone.len() == 3 && Arc::ptr_eq(&last, &gone[2]));
         assert_eq!(names(&nodes.for_reads(&head(7))), ["node1"]);

@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_known_clients_count_as_cacheless() {
+    fn only_known_http_clients_are_assumed_not_to_cache_nonces() {
         let web3 = "web3.py/7.13.0/web3.providers.rpc.rpc.HTTPProvider";
         for (agent, encoding, expected) in [
             (None, "gzip", true),
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_nonce_is_cached_from_its_last_read_even_beyond_the_bound() {
+    fn a_nonce_counts_as_cached_for_a_period_after_its_last_read_even_if_the_table_overflows() {
         let (start, ms) = (Instant::now(), Duration::from_millis);
         let (alice, bob) = (Address::repeat_byte(1), Address::repeat_byte(2));
         let mut reads = NonceReads::new(ms(250));

@@ -16,7 +16,7 @@ use tokio::{
     time::{Instant, sleep_until, timeout},
 };
 
-use crate::reply::{Reply, Silence};
+use crate::reply::{NoAnswerReason, Reply};
 
 /// The maximum number of calls in one request. Their answers, even as errors, fit a reply that is
 /// read whole.
@@ -36,16 +36,16 @@ pub(crate) fn fits(id: Option<&str>, text: &[u8]) -> bool {
 }
 
 /// The outcome of each call, in order.
-type Outcomes = Vec<Result<Reply, Silence>>;
+type Outcomes = Vec<Result<Reply, NoAnswerReason>>;
 
 /// A request that has not left yet.
 #[derive(Debug, Default)]
 struct QueuedRequest {
     calls: Vec<Bytes>,
     /// The newest head that one of the clients has seen.
-    seen: HeadMark,
+    min_head: HeadMark,
     /// For each send, the number of its calls and where their outcomes go.
-    sends: Vec<(usize, oneshot::Sender<Outcomes>)>,
+    outcome_senders: Vec<(usize, oneshot::Sender<Outcomes>)>,
 }
 
 /// What an outbox carries.
@@ -79,7 +79,7 @@ impl OutboxKind {
 pub(crate) struct Outbox {
     kind: OutboxKind,
     /// Held by the request under way.
-    turn: tokio::sync::Mutex<()>,
+    request_lock: tokio::sync::Mutex<()>,
     /// The requests that have not been sent, oldest first. Each has a task that sends it.
     queued_requests: Mutex<VecDeque<QueuedRequest>>,
 }
@@ -105,7 +105,7 @@ impl Outbox {
         // Reads come here only under load, when others are about to follow.
         let is_first =
             self.kind == OutboxKind::Transactions && self.queued_requests.lock().is_empty();
-        if is_first && let Ok(_turn) = self.turn.try_lock() {
+        if is_first && let Ok(_turn) = self.request_lock.try_lock() {
             return request(calls, seen).await;
         }
 
@@ -125,12 +125,12 @@ impl Outbox {
                 .back_mut()
                 .expect("one was there, or was added");
             last.calls.extend(calls);
-            last.seen.raise_to(seen);
-            last.sends.push((count, outcome_sender));
+            last.min_head.raise_to(seen);
+            last.outcome_senders.push((count, outcome_sender));
         }
 
         // The sending task is dropped only when the runtime shuts down.
-        let all_lost = |_| (0..count).map(|_| Err(Silence::Lost)).collect();
+        let all_lost = |_| (0..count).map(|_| Err(NoAnswerReason::Lost)).collect();
         outcome_receiver.await.unwrap_or_else(all_lost)
     }
 
@@ -145,9 +145,13 @@ impl Outbox {
         }
 
         // Limit the wait: a slow request, or a connection that hangs, must not hold up the others.
-        let turn = timeout(self.kind.turn_timeout(), self.turn.lock()).await;
+        let turn = timeout(self.kind.turn_timeout(), self.request_lock.lock()).await;
         let oldest = self.queued_requests.lock().pop_front();
-        let QueuedRequest { calls, seen, sends } = oldest.expect("each task has a request");
+        let QueuedRequest {
+            calls,
+            min_head: seen,
+            outcome_senders: sends,
+        } = oldest.expect("each task has a request");
         let gather_until = Instant::now() + GATHER_INTERVAL;
         let is_shared = sends.len() > 1;
 

@@ -9,8 +9,8 @@ use std::{sync::Arc, time::Duration};
 
 use alloy_primitives::B256;
 use axolotl_common::head_mark::HeadMark;
-use axolotl_jsonrpc::answers::{AnswerBudget, Reserved};
-use axolotl_service::on_demand::OnDemand;
+use axolotl_jsonrpc::answers::{AnswerBudget, AnswerBudgetReservation};
+use axolotl_service::on_demand::OnDemandBroadcast;
 use serde_json::{Value, json, value::RawValue};
 use tokio::{
     sync::broadcast,
@@ -20,7 +20,7 @@ use tokio::{
 use crate::{
     call::request,
     nodes::Node,
-    relay::{Relay, Relayed, Route},
+    relay::{NodeSelection, Relay, RelayOutcome},
     reply::{Refused, Reply, items, transaction_hash},
 };
 
@@ -38,20 +38,27 @@ const MAX_QUEUED_TRANSACTIONS: usize = 16_384;
 /// A filter for pending transactions at one node.
 pub(crate) struct PoolFilter {
     node: Arc<Node>,
-    id: Value,
+    filter_id: Value,
 }
 
 impl PoolFilter {
     /// Installs a filter for full transactions or their hashes, at any node.
     pub(crate) async fn install(relay: &Relay, full: bool) -> Result<Self, Refused> {
         let install_call = request("1", "eth_newPendingTransactionFilter", &json!([full]));
-        let Relayed { reply, node, .. } = relay
-            .relay_to(&install_call, &Route::Read, &HeadMark::default())
+        let RelayOutcome {
+            reply,
+            answering_node: node,
+            ..
+        } = relay
+            .relay_to(&install_call, &NodeSelection::Read, &HeadMark::default())
             .await;
 
         let installed = node.zip(reply.successful()?.value());
         let (node, id) = installed.ok_or_else(|| Refused::failed("no node created the filter"))?;
-        Ok(Self { node, id })
+        Ok(Self {
+            node,
+            filter_id: id,
+        })
     }
 
     /// Returns the new transactions as the answer to the call `id`, or `None` when the filter or
@@ -61,7 +68,7 @@ impl PoolFilter {
     }
 
     async fn call(&self, relay: &Relay, id: &str, method: &str) -> Option<Reply> {
-        let call = request(id, method, &json!([self.id]));
+        let call = request(id, method, &json!([self.filter_id]));
         let reply = relay.call(&self.node, &call, &HeadMark::default()).await;
         reply.ok()?.successful().ok()
     }
@@ -71,22 +78,22 @@ impl PoolFilter {
 pub(crate) struct PendingTransaction {
     pub(crate) hash: B256,
     pub(crate) json: Box<RawValue>,
-    _memory: Reserved,
+    _memory: AnswerBudgetReservation,
 }
 
 /// The pool as subscriptions see it.
 pub(crate) struct PendingFeed {
     relay: Relay,
-    memory: Arc<AnswerBudget>,
-    subscribers: OnDemand<Arc<PendingTransaction>>,
+    answer_budget: Arc<AnswerBudget>,
+    subscribers: OnDemandBroadcast<Arc<PendingTransaction>>,
 }
 
 impl PendingFeed {
     pub(crate) fn new(relay: Relay, memory: Arc<AnswerBudget>) -> Arc<Self> {
         Arc::new(Self {
             relay,
-            memory,
-            subscribers: OnDemand::new(MAX_QUEUED_TRANSACTIONS),
+            answer_budget: memory,
+            subscribers: OnDemandBroadcast::new(MAX_QUEUED_TRANSACTIONS),
         })
     }
 
@@ -126,11 +133,14 @@ impl PendingFeed {
     /// Passes on the transactions of a poll, as far as memory allows. Subscribers have no guarantee
     /// of getting every pending transaction.
     async fn broadcast(&self, reply: Reply) -> Option<()> {
-        let answer = reply.collect(&self.memory).await.ok()?;
+        let answer = reply.collect(&self.answer_budget).await.ok()?;
         for json in items(&answer)?.ok()? {
             let tx = PendingTransaction {
                 hash: transaction_hash(json)?,
-                _memory: self.memory.hold(json.get().len()).ok()?,
+                _memory: self
+                    .answer_budget
+                    .reserve_without_exemption(json.get().len())
+                    .ok()?,
                 json: json.to_owned(),
             };
             self.subscribers.send(Arc::new(tx)).then_some(())?;

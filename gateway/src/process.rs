@@ -8,11 +8,14 @@ use axolotl_jsonrpc::methods::routing;
 use axolotl_service::{
     http_server::{self, HttpServer},
     log_files, signals, telemetry,
-    watchdog::Watchdog,
+    watchdog::SystemdWatchdog,
 };
 use rustix::process::{Resource, getrlimit, setrlimit};
 
-use crate::{client::Client, config::Config, gateway::Gateway, http, pin::Pin, watch::Watch};
+use crate::{
+    client::GatewayHttpClient, config::GatewayConfig, gateway::Gateway, http, pin::Pin,
+    watch::GatewayMonitor,
+};
 
 /// The minimum number of worker threads. Parsing a large batch keeps one thread busy for tens of
 /// milliseconds.
@@ -24,8 +27,8 @@ const HEAD_TIMEOUT: Duration = Duration::from_secs(120);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Runs the gateway until it is stopped by a signal. `warnings` about its settings go to its log.
-pub fn run(config: Config, warnings: &[String]) -> ExitCode {
-    telemetry::init(config.log_format, "", &config.log);
+pub fn run(config: GatewayConfig, warnings: &[String]) -> ExitCode {
+    telemetry::init(config.log_format, "", &config.log_filter);
     for warning in warnings {
         tracing::warn!("{warning}");
     }
@@ -54,10 +57,10 @@ pub fn run(config: Config, warnings: &[String]) -> ExitCode {
     }
 }
 
-async fn serve(config: Config) -> anyhow::Result<()> {
+async fn serve(config: GatewayConfig) -> anyhow::Result<()> {
     let stop_requested = signals::stop_requested()?;
     let tls = config.tls.clone();
-    let address = config.listen;
+    let address = config.listen_address;
     let listener = http_server::bind(address).map_err(|error| listen_error(address, &error))?;
     let address = listener.local_addr()?;
 
@@ -68,14 +71,15 @@ async fn serve(config: Config) -> anyhow::Result<()> {
         .transpose()?
         .flatten();
     let genesis = pin.as_ref().map(|pin| pin.genesis_hash);
-    let client = Client::new(config.trust.clone(), config.node_token.clone(), genesis)
-        .context("the HTTP client")?;
+    let client =
+        GatewayHttpClient::new(config.tls_trust.clone(), config.node_token.clone(), genesis)
+            .context("the HTTP client")?;
     let gateway = Gateway::new(&config, client).context("the HTTP client for HISTORY_URL")?;
 
     if let Some(tls) = &tls {
         gateway.relay.metrics.add_expiry(tls.expiry());
     }
-    if let Some(tokens) = &config.access.token {
+    if let Some(tokens) = &config.access.token_file {
         gateway.relay.metrics.add_tokens(tokens.metrics());
     }
     gateway.relay.metrics.add_refusals(&config.access.refusals);
@@ -85,13 +89,13 @@ async fn serve(config: Config) -> anyhow::Result<()> {
     if let Some(tokens) = &config.node_token {
         tokio::spawn(tokens.clone().keep_current(is_known_method));
     }
-    let stop = gateway.closing.clone();
+    let stop = gateway.shutdown.clone();
     tokio::spawn(log_files::rotate_own());
 
     let server = HttpServer {
         name: "gateway",
         connections: gateway.connections.clone(),
-        head_timeout: HEAD_TIMEOUT,
+        request_head_timeout: HEAD_TIMEOUT,
         write_timeout: WRITE_TIMEOUT,
     };
     let scheme = if tls.is_some() { "https" } else { "http" };
@@ -99,9 +103,9 @@ async fn serve(config: Config) -> anyhow::Result<()> {
 
     let watched_gateway = gateway.clone();
     let _watchdog =
-        Watchdog::start(move || std::future::ready(watched_gateway.relay.nodes.count()));
+        SystemdWatchdog::start(move || std::future::ready(watched_gateway.relay.nodes.count()));
     let expiry = tls.as_ref().map(|tls| tls.expiry().clone());
-    let watch = Watch::new(gateway.clone(), &config, pin, expiry.unwrap_or_default());
+    let watch = GatewayMonitor::new(gateway.clone(), &config, pin, expiry.unwrap_or_default());
     let watching = tokio::spawn(watch.run());
 
     let routes = http::routes(gateway);

@@ -9,7 +9,7 @@ use alloy_primitives::B256;
 use axolotl_common::head_mark::HeadMark;
 use axolotl_jsonrpc::{
     error::RpcError,
-    params::{Count, Data},
+    params::{Data, FeeHistoryBlockCount},
 };
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
@@ -19,10 +19,10 @@ use tokio::time::{sleep, timeout_at};
 use crate::{
     admission,
     blocks::BlockReader,
-    call::{Call, Kind, Sent, request},
+    call::{CallKind, ClientCall, TransactionIdentity, request},
     lookups,
     nonce_cache::NonceReads,
-    relay::{Relay, Route},
+    relay::{NodeSelection, Relay},
     reply::{Refused, Reply},
     submit::Submission,
 };
@@ -36,13 +36,13 @@ const SYNC_TIMEOUT: Duration = Duration::from_millis(4_500);
 const MAX_SYNC_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Waits for receipts, and holds them back from clients with a cached nonce.
-pub(crate) struct Receipts {
+pub(crate) struct ReceiptWaiter {
     blocks: Arc<BlockReader>,
     /// `None` where receipts are neither waited for nor held back.
     nonce_reads: Option<Mutex<NonceReads>>,
 }
 
-impl Receipts {
+impl ReceiptWaiter {
     /// Creates the handler of receipts. `delay` is how long clients cache a nonce.
     pub(crate) fn new(blocks: Arc<BlockReader>, delay: Duration) -> Self {
         let nonce_reads = (!delay.is_zero()).then(|| Mutex::new(NonceReads::new(delay)));
@@ -59,10 +59,10 @@ impl Receipts {
     /// Records which nonces a client with a cache reads. A send during the delay restarts the
     /// delay: ethers reads the block number along with the send, and would count no confirmation
     /// while that number is in its cache.
-    pub(crate) fn note_nonce_reads(&self, calls: &[Call]) {
+    pub(crate) fn note_nonce_reads(&self, calls: &[ClientCall]) {
         for call in calls {
             let (account, is_read) = match (&call.kind, call.nonce_account()) {
-                (Kind::Send(sent), _) => (sent.sender, false),
+                (CallKind::Send(sent), _) => (sent.sender, false),
                 (_, Some(account)) => (account, true),
                 (_, None) => continue,
             };
@@ -93,13 +93,13 @@ impl Receipts {
     pub(crate) async fn answer(
         &self,
         relay: &Relay,
-        call: &Call,
+        call: &ClientCall,
         hash: &B256,
         may_cache_nonces: bool,
         seen: &HeadMark,
     ) -> Reply {
         let Some((sent_at, cached_for)) = self.recent(relay, hash) else {
-            return lookups::answer(relay, call, &Route::Read, seen).await;
+            return lookups::answer(relay, call, &NodeSelection::Read, seen).await;
         };
 
         // Hold the receipt back until the client's cached nonce has expired.
@@ -109,7 +109,7 @@ impl Receipts {
 
         let deadline = sent_at + RECEIPT_TIMEOUT;
         let is_answer = |reply: &Reply| !reply.is_null();
-        self.read_until(relay, &call.text, seen, deadline, is_answer)
+        self.read_until(relay, &call.raw_json, seen, deadline, is_answer)
             .await
     }
 
@@ -118,22 +118,28 @@ impl Receipts {
     pub(crate) async fn send_and_wait(
         &self,
         relay: &Relay,
-        call: &Call,
-        sent: &Sent,
+        call: &ClientCall,
+        sent: &TransactionIdentity,
         seen: &HeadMark,
     ) -> Result<Reply, Refused> {
         let params = call.positional()?;
         params.at_most(2)?;
         let Data(raw) = params.required(0)?;
         let max_wait = match params.optional(1)? {
-            None | Some(Count(0)) => SYNC_TIMEOUT,
-            Some(Count(ms)) => Duration::from_millis(ms).min(MAX_SYNC_TIMEOUT),
+            None | Some(FeeHistoryBlockCount(0)) => SYNC_TIMEOUT,
+            Some(FeeHistoryBlockCount(ms)) => Duration::from_millis(ms).min(MAX_SYNC_TIMEOUT),
         };
         let id = call.id.as_deref().unwrap_or("null");
         let deadline = Instant::now() + max_wait;
 
         let text = request(id, "eth_sendRawTransaction", &json!([raw]));
-        let submission = Submission::new(relay, Some(id), &text, sent, call.ticket.as_deref());
+        let submission = Submission::new(
+            relay,
+            Some(id),
+            &text,
+            sent,
+            call.in_flight_ticket.as_deref(),
+        );
         let reply = submission.send(seen, false).await;
         admission::settle(call, &reply);
         reply.successful()?;
@@ -168,7 +174,7 @@ impl Receipts {
         loop {
             let shown = *heads.borrow_and_update();
             let head = if shown.reaches(seen) { shown } else { *seen };
-            let reply = relay.relay(read, &Route::Read, &head).await;
+            let reply = relay.relay(read, &NodeSelection::Read, &head).await;
             if is_done(&reply) || Instant::now() >= deadline {
                 return reply;
             }

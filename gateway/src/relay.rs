@@ -28,13 +28,13 @@ use tokio::time::{sleep, timeout};
 use self::resubmit::Resubmissions;
 use crate::{
     call::request,
-    client::{Client, Probe},
+    client::{GatewayHttpClient, NodeProbeResult},
     local::LocalNode,
-    merging::ReadCount,
+    merging::CheapReadCounter,
     metrics::Metrics,
     nodes::{Node, Nodes, sort_by_oldest},
-    reply::{Refused, Reply, Silence},
-    sent::{GOSSIP_TIME, SentTable},
+    reply::{NoAnswerReason, Refused, Reply},
+    sent::{GOSSIP_TIME, SentTransactionTable},
 };
 
 /// How long a request waits while no node is callable. A restarted node is back within this time.
@@ -49,7 +49,7 @@ const AWAITING_POOL_ROOM_MESSAGE: &str =
 
 /// Which nodes may answer a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Route {
+pub(crate) enum NodeSelection {
     /// A read. Any node may answer, and they are tried in turn.
     Read,
     /// Like `Read`, but the call may share a request with other reads.
@@ -80,21 +80,21 @@ pub(crate) enum Route {
 }
 
 /// The outcome of passing a body on.
-pub(crate) struct Relayed {
+pub(crate) struct RelayOutcome {
     pub(crate) reply: Reply,
     /// The node that answered.
-    pub(crate) node: Option<Arc<Node>>,
+    pub(crate) answering_node: Option<Arc<Node>>,
     /// Whether an earlier attempt may have taken effect although it was not confirmed.
     pub(crate) may_have_arrived: bool,
 }
 
 /// The nodes, and what was sent to them.
-pub(crate) struct Upstream {
-    pub(crate) client: Client,
+pub(crate) struct RelayState {
+    pub(crate) client: GatewayHttpClient,
     pub(crate) nodes: Nodes,
     pub(crate) metrics: Metrics,
-    cheap_reads: ReadCount,
-    sent: Mutex<SentTable>,
+    cheap_reads: CheapReadCounter,
+    sent_transactions: Mutex<SentTransactionTable>,
     /// Held while the transactions of a failed node are resubmitted to others. Requests for a nonce
     /// wait for this lock.
     failover_lock: tokio::sync::Mutex<()>,
@@ -106,63 +106,72 @@ pub(crate) struct Upstream {
 /// A handle for calling nodes, on behalf of one request or of the gateway itself.
 #[derive(Clone)]
 pub(crate) struct Relay {
-    upstream: Arc<Upstream>,
+    upstream: Arc<RelayState>,
     /// The id of the client's request, which nodes log too.
-    pub(crate) request: Option<RequestId>,
+    pub(crate) request_id: Option<RequestId>,
     /// Inside a follower, the in-process node, which gets all calls in place of `client`.
-    pub(crate) local: Option<Arc<dyn LocalNode>>,
+    pub(crate) local_node: Option<Arc<dyn LocalNode>>,
 }
 
 impl Deref for Relay {
-    type Target = Upstream;
+    type Target = RelayState;
 
-    fn deref(&self) -> &Upstream {
+    fn deref(&self) -> &RelayState {
         &self.upstream
     }
 }
 
 impl Relay {
-    pub(crate) fn new(client: Client) -> Self {
+    pub(crate) fn new(client: GatewayHttpClient) -> Self {
         Self::with_metrics(client, Metrics::default())
     }
 
     /// Returns a relay whose only node is in this process.
-    pub(crate) fn over_local(client: Client, metrics: Metrics, node: Arc<dyn LocalNode>) -> Self {
+    pub(crate) fn over_local(
+        client: GatewayHttpClient,
+        metrics: Metrics,
+        node: Arc<dyn LocalNode>,
+    ) -> Self {
         Self {
-            local: Some(node),
+            local_node: Some(node),
             ..Self::with_metrics(client, metrics)
         }
     }
 
-    fn with_metrics(client: Client, metrics: Metrics) -> Self {
-        let upstream = Arc::new(Upstream {
+    fn with_metrics(client: GatewayHttpClient, metrics: Metrics) -> Self {
+        let upstream = Arc::new(RelayState {
             client,
             nodes: Nodes::default(),
             metrics,
-            cheap_reads: ReadCount::default(),
-            sent: Mutex::default(),
+            cheap_reads: CheapReadCounter::default(),
+            sent_transactions: Mutex::default(),
             failover_lock: tokio::sync::Mutex::default(),
             resubmissions: Resubmissions::default(),
             catch_up_lock: tokio::sync::Mutex::default(),
         });
         Self {
             upstream,
-            request: None,
-            local: None,
+            request_id: None,
+            local_node: None,
         }
     }
 
-    pub(crate) fn sent(&self) -> MutexGuard<'_, SentTable> {
-        self.sent.lock()
+    pub(crate) fn sent(&self) -> MutexGuard<'_, SentTransactionTable> {
+        self.sent_transactions.lock()
     }
 
     /// Waits until the transactions that a failed node accepted have been resubmitted to others.
-    pub(crate) async fn rescued(&self) {
+    pub(crate) async fn wait_for_failover(&self) {
         drop(self.failover_lock.lock().await);
     }
 
     /// Passes a body on; `seen` is the newest head that its client was shown.
-    pub(crate) async fn relay(&self, body: &Bytes, route: &Route, seen: &HeadMark) -> Reply {
+    pub(crate) async fn relay(
+        &self,
+        body: &Bytes,
+        route: &NodeSelection,
+        seen: &HeadMark,
+    ) -> Reply {
         self.relay_to(body, route, seen).await.reply
     }
 
@@ -170,7 +179,12 @@ impl Relay {
     ///
     /// Each round tries the nodes in the order of the route, until one gives a usable answer. If
     /// none does, the best fallback is returned, or another round starts, for up to [`NODE_WAIT`].
-    pub(crate) async fn relay_to(&self, body: &Bytes, route: &Route, seen: &HeadMark) -> Relayed {
+    pub(crate) async fn relay_to(
+        &self,
+        body: &Bytes,
+        route: &NodeSelection,
+        seen: &HeadMark,
+    ) -> RelayOutcome {
         let mut may_have_arrived = false;
         let deadline = Instant::now() + NODE_WAIT;
         let complete_answer_deadline = Instant::now() + COMPLETE_ANSWER_TIMEOUT;
@@ -182,19 +196,20 @@ impl Relay {
             let mut untrusted_answer: Option<(Reply, Arc<Node>)> = None;
 
             let nodes = match route {
-                Route::Read | Route::CheapRead | Route::Validate | Route::Once => {
-                    self.nodes.for_reads(seen)
-                }
-                Route::ByAddress => self.nodes.for_histories(seen),
-                Route::Pool => self.nodes.for_pool(seen),
-                Route::Follower(follower) => self.nodes.for_follower(follower),
-                Route::Batch => self.nodes.for_batches(seen),
-                Route::Account(account)
-                | Route::NextNonce(account)
-                | Route::Send {
+                NodeSelection::Read
+                | NodeSelection::CheapRead
+                | NodeSelection::Validate
+                | NodeSelection::Once => self.nodes.for_reads(seen),
+                NodeSelection::ByAddress => self.nodes.for_histories(seen),
+                NodeSelection::Pool => self.nodes.for_pool(seen),
+                NodeSelection::Follower(follower) => self.nodes.for_follower(follower),
+                NodeSelection::Batch => self.nodes.for_batches(seen),
+                NodeSelection::Account(account)
+                | NodeSelection::NextNonce(account)
+                | NodeSelection::Send {
                     sender: account, ..
                 } => {
-                    self.rescued().await;
+                    self.wait_for_failover().await;
                     self.nodes.for_account(account)
                 }
             };
@@ -222,7 +237,10 @@ impl Relay {
                             || self.may_be_elsewhere(&reply, route, &node, nodes.as_slice()) =>
                     {
                         may_have_arrived |= is_unconfirmed(&reply);
-                        if matches!(route, Route::Read | Route::CheapRead | Route::Pool) {
+                        if matches!(
+                            route,
+                            NodeSelection::Read | NodeSelection::CheapRead | NodeSelection::Pool
+                        ) {
                             sort_by_oldest(nodes.as_mut_slice(), seen);
                         }
 
@@ -237,26 +255,29 @@ impl Relay {
                         }
                     }
                     Ok(reply) => {
-                        let may_show = reply.head.is_none_or(|head| self.nodes.show(&node, head));
-                        let must_not_repeat = matches!(route, Route::Once | Route::Send { .. });
+                        let may_show = reply
+                            .head
+                            .is_none_or(|head| self.nodes.record_answer_head(&node, head));
+                        let must_not_repeat =
+                            matches!(route, NodeSelection::Once | NodeSelection::Send { .. });
                         if may_show || must_not_repeat {
-                            return Relayed {
+                            return RelayOutcome {
                                 reply,
-                                node: Some(node),
+                                answering_node: Some(node),
                                 may_have_arrived,
                             };
                         }
                         untrusted_answer = Some((reply, node));
                     }
                     Err(silence) => {
-                        tracing::debug!(node = %node.place.name, %silence, "a call was not answered");
+                        tracing::debug!(node = %node.endpoints.name, %silence, "a call was not answered");
 
                         // Probe the node before giving it up: a single connection may break while
                         // the node is fine.
-                        if !matches!(silence, Silence::Lost)
+                        if !matches!(silence, NoAnswerReason::Lost)
                             && !matches!(
                                 self.client.probe(&node).await,
-                                Probe::Synced { .. } | Probe::Busy
+                                NodeProbeResult::Synced { .. } | NodeProbeResult::Busy
                             )
                         {
                             self.lose(&node, GOSSIP_TIME).await;
@@ -264,14 +285,14 @@ impl Relay {
                     }
                 }
 
-                if matches!(route, Route::Once) {
+                if matches!(route, NodeSelection::Once) {
                     break;
                 }
                 self.metrics.retried_calls.inc();
             }
 
             let remaining_time = deadline.saturating_duration_since(Instant::now());
-            let is_last_round = remaining_time.is_zero() || *route == Route::Once;
+            let is_last_round = remaining_time.is_zero() || *route == NodeSelection::Once;
 
             // The only node with the newest block may just have failed, so give the others time to
             // catch up. Do not wait for a head that only the client knows.
@@ -284,18 +305,18 @@ impl Relay {
             if let Some((reply, node)) = untrusted_answer.or(best_refusal)
                 && !should_retry
             {
-                return Relayed {
+                return RelayOutcome {
                     reply,
-                    node: Some(node),
+                    answering_node: Some(node),
                     may_have_arrived,
                 };
             }
 
             if is_last_round {
                 self.metrics.unanswered_requests.inc();
-                return Relayed {
+                return RelayOutcome {
                     reply: Reply::no_node(),
-                    node: None,
+                    answering_node: None,
                     may_have_arrived,
                 };
             }
@@ -311,11 +332,14 @@ impl Relay {
     fn may_be_elsewhere(
         &self,
         reply: &Reply,
-        route: &Route,
+        route: &NodeSelection,
         node: &Node,
         others: &[Arc<Node>],
     ) -> bool {
-        let is_read = matches!(route, Route::Read | Route::CheapRead | Route::Pool);
+        let is_read = matches!(
+            route,
+            NodeSelection::Read | NodeSelection::CheapRead | NodeSelection::Pool
+        );
         if !is_read || node.holds_all() || !reply.is_null() {
             return false;
         }
@@ -333,13 +357,13 @@ impl Relay {
         node: &Arc<Node>,
         body: &Bytes,
         seen: &HeadMark,
-    ) -> Result<Reply, Silence> {
-        if let Some(local) = &self.local {
+    ) -> Result<Reply, NoAnswerReason> {
+        if let Some(local) = &self.local_node {
             return Ok(Box::pin(local.call(body, seen)).await);
         }
 
         self.client
-            .call(node, body, seen, self.request.as_ref())
+            .call(node, body, seen, self.request_id.as_ref())
             .await
     }
 
@@ -349,13 +373,13 @@ impl Relay {
         &self,
         node: &Arc<Node>,
         body: &Bytes,
-        route: &Route,
+        route: &NodeSelection,
         seen: &HeadMark,
         may_have_arrived: &mut bool,
-    ) -> Result<Reply, Silence> {
-        if let Route::Account(account)
-        | Route::NextNonce(account)
-        | Route::Send {
+    ) -> Result<Reply, NoAnswerReason> {
+        if let NodeSelection::Account(account)
+        | NodeSelection::NextNonce(account)
+        | NodeSelection::Send {
             sender: account, ..
         } = route
         {
@@ -365,7 +389,7 @@ impl Relay {
             };
 
             // A node that lacks an acknowledged transaction would hand out its nonce again.
-            if matches!(route, Route::NextNonce(_))
+            if matches!(route, NodeSelection::NextNonce(_))
                 && (lacks_transactions || self.resubmissions.has(account))
             {
                 return Ok(Reply::unavailable(AWAITING_POOL_ROOM_MESSAGE));
@@ -373,20 +397,20 @@ impl Relay {
         }
 
         let reply = match route {
-            Route::Send {
+            NodeSelection::Send {
                 may_share: true, ..
             } => self.send(node, vec![body.clone()], seen).await.remove(0),
-            Route::CheapRead => Box::pin(self.read(node, body, seen)).await,
-            Route::Follower(_) if self.local.is_none() => {
+            NodeSelection::CheapRead => Box::pin(self.read(node, body, seen)).await,
+            NodeSelection::Follower(_) if self.local_node.is_none() => {
                 Box::pin(
                     self.client
-                        .call_sync(node, body, seen, self.request.as_ref()),
+                        .call_sync(node, body, seen, self.request_id.as_ref()),
                 )
                 .await
             }
             _ => self.call(node, body, seen).await,
         };
-        *may_have_arrived |= reply.as_ref().is_err_and(Silence::may_have_arrived);
+        *may_have_arrived |= reply.as_ref().is_err_and(NoAnswerReason::may_have_arrived);
         reply
     }
 
@@ -396,7 +420,7 @@ impl Relay {
         node: &Arc<Node>,
         call: &Bytes,
         seen: &HeadMark,
-    ) -> Result<Reply, Silence> {
+    ) -> Result<Reply, NoAnswerReason> {
         let read_guard = self.cheap_reads.begin();
 
         // A merged request names one head for all of its reads. The other clients must not wait
@@ -412,7 +436,7 @@ impl Relay {
             let target = Arc::clone(node);
             let request = move |calls: Vec<Bytes>, seen: HeadMark| {
                 Box::pin(async move {
-                    let id = relay.request.as_ref();
+                    let id = relay.request_id.as_ref();
                     relay.client.call_merged(&target, &calls, &seen, id).await
                 })
             };
@@ -438,7 +462,7 @@ impl Relay {
         senders: BTreeSet<Address>,
         calls: Vec<Bytes>,
         seen: &HeadMark,
-    ) -> Vec<Result<Reply, Silence>> {
+    ) -> Vec<Result<Reply, NoAnswerReason>> {
         for sender in &senders {
             if !matches!(self.catch_up(node, sender, seen).await, Ok(None)) {
                 return Vec::new();
@@ -448,7 +472,7 @@ impl Relay {
         let outcomes = self.send(node, calls, seen).await;
         let replies = outcomes.iter().flatten().filter(|reply| !is_behind(reply));
         if let Some(head) = replies.rev().find_map(|reply| reply.head) {
-            self.nodes.show(node, head);
+            self.nodes.record_answer_head(node, head);
         }
         outcomes
     }
@@ -459,9 +483,9 @@ impl Relay {
         node: &Arc<Node>,
         calls: Vec<Bytes>,
         seen: &HeadMark,
-    ) -> Vec<Result<Reply, Silence>> {
+    ) -> Vec<Result<Reply, NoAnswerReason>> {
         // In a shared request, the follower could not name each client to its upstream.
-        if let Some(local) = &self.local {
+        if let Some(local) = &self.local_node {
             return Box::pin(local.call_all(&calls, seen)).await;
         }
 
@@ -470,7 +494,7 @@ impl Relay {
         // Box the future, or the future of every relayed call would reserve space for it twice.
         let request = move |calls: Vec<Bytes>, seen: HeadMark| {
             Box::pin(async move {
-                let id = relay.request.as_ref();
+                let id = relay.request_id.as_ref();
                 relay.client.call_all(&target, &calls, &seen, id).await
             })
         };
@@ -491,8 +515,8 @@ impl Relay {
         node: &Arc<Node>,
         account: &Address,
         seen: &HeadMark,
-    ) -> Result<Option<Reply>, Silence> {
-        let name = &node.place.name;
+    ) -> Result<Option<Reply>, NoAnswerReason> {
+        let name = &node.endpoints.name;
         let missing_calls = || self.sent().missing_at(Instant::now(), account, name);
         if missing_calls().is_none() {
             return Ok(None);
@@ -527,7 +551,7 @@ impl Relay {
     /// # Errors
     /// Returns the node's error, or an error if no node answers.
     pub(crate) async fn ask(&self, method: &str, params: &Value) -> Result<Value, Refused> {
-        self.ask_at(method, params, &Route::Read, &self.nodes.shown())
+        self.ask_at(method, params, &NodeSelection::Read, &self.nodes.shown())
             .await
     }
 
@@ -536,7 +560,7 @@ impl Relay {
         &self,
         method: &str,
         params: &Value,
-        route: &Route,
+        route: &NodeSelection,
         seen: &HeadMark,
     ) -> Result<Value, Refused> {
         let reply = self.relay(&request("1", method, params), route, seen).await;
@@ -568,10 +592,10 @@ impl Relay {
 
         let since = Instant::now().checked_sub(lookback);
         let accepted = since.map_or_else(BTreeMap::new, |since| {
-            self.sent().accepted_by(&node.place.name, since)
+            self.sent().accepted_by(&node.endpoints.name, since)
         });
         tracing::warn!(
-            node = %node.place.name,
+            node = %node.endpoints.name,
             handed_on = accepted.values().map(BTreeMap::len).sum::<usize>(),
             "node is not responding; failing over to other nodes"
         );
@@ -581,10 +605,10 @@ impl Relay {
 
 /// Returns whether a merged read has to be sent again alone. A refusal of the whole batch may be
 /// due to another client's call.
-fn is_deferred(outcome: &Result<Reply, Silence>) -> bool {
+fn is_deferred(outcome: &Result<Reply, NoAnswerReason>) -> bool {
     match outcome {
         Ok(reply) => reply.text() == Some(DEFERRED),
-        Err(silence) => matches!(silence, Silence::Unreadable),
+        Err(silence) => matches!(silence, NoAnswerReason::Unreadable),
     }
 }
 
@@ -595,19 +619,21 @@ fn is_behind(reply: &Reply) -> bool {
 
 /// Returns whether `other` may lack a part of the answer that `node` has, and would not refuse for
 /// it.
-fn knows_more(node: &Node, other: &Node, route: &Route) -> bool {
+fn knows_more(node: &Node, other: &Node, route: &NodeSelection) -> bool {
     let has_more_pool = node.is_ready() && !other.is_ready();
     match route {
-        Route::Pool | Route::Account(_) | Route::NextNonce(_) => has_more_pool,
-        Route::ByAddress | Route::Batch => {
+        NodeSelection::Pool | NodeSelection::Account(_) | NodeSelection::NextNonce(_) => {
+            has_more_pool
+        }
+        NodeSelection::ByAddress | NodeSelection::Batch => {
             has_more_pool || (node.holds_all() && !other.holds_all())
         }
-        Route::Read
-        | Route::CheapRead
-        | Route::Validate
-        | Route::Follower(_)
-        | Route::Once
-        | Route::Send { .. } => false,
+        NodeSelection::Read
+        | NodeSelection::CheapRead
+        | NodeSelection::Validate
+        | NodeSelection::Follower(_)
+        | NodeSelection::Once
+        | NodeSelection::Send { .. } => false,
     }
 }
 
@@ -622,15 +648,19 @@ pub(crate) fn is_send_left_to_others(reply: &Reply) -> bool {
 }
 
 /// Returns whether another node may give a better answer.
-fn should_try_other_nodes(reply: &Reply, route: &Route) -> bool {
+fn should_try_other_nodes(reply: &Reply, route: &NodeSelection) -> bool {
     let reasons: &[&str] = match route {
-        Route::Send { .. } => return is_send_left_to_others(reply),
-        Route::Follower(_) => &[BLOCK_NOT_HELD, FOLLOWERS_NOT_SERVED],
-        Route::ByAddress => &[NO_ADDRESS_INDEX, BLOCK_NOT_HELD, STATE_NOT_HELD],
-        Route::Read | Route::CheapRead | Route::Pool | Route::Account(_) | Route::NextNonce(_) => {
-            &[BLOCK_NOT_HELD, STATE_NOT_HELD]
+        NodeSelection::Send { .. } => return is_send_left_to_others(reply),
+        NodeSelection::Follower(_) => &[BLOCK_NOT_HELD, FOLLOWERS_NOT_SERVED],
+        NodeSelection::ByAddress => &[NO_ADDRESS_INDEX, BLOCK_NOT_HELD, STATE_NOT_HELD],
+        NodeSelection::Read
+        | NodeSelection::CheapRead
+        | NodeSelection::Pool
+        | NodeSelection::Account(_)
+        | NodeSelection::NextNonce(_) => &[BLOCK_NOT_HELD, STATE_NOT_HELD],
+        NodeSelection::Batch | NodeSelection::Validate | NodeSelection::Once => {
+            return is_behind(reply);
         }
-        Route::Batch | Route::Validate | Route::Once => return is_behind(reply),
     };
     is_behind(reply) || is_refused_for(reply, reasons)
 }

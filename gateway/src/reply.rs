@@ -8,7 +8,7 @@ use axolotl_common::{
     json,
 };
 use axolotl_jsonrpc::{
-    answers::{AnswerBudget, AnswerBuffer, Reserved},
+    answers::{AnswerBudget, AnswerBudgetReservation, AnswerBuffer},
     error::{ErrorKind, RpcError},
     source::EventError,
 };
@@ -102,7 +102,7 @@ impl From<Refused> for EventError {
 
 /// Why a node gave no answer.
 #[derive(Clone, Debug, thiserror::Error)]
-pub(crate) enum Silence {
+pub(crate) enum NoAnswerReason {
     /// The watch found that the node cannot be called.
     #[error("it is no longer reachable")]
     Lost,
@@ -117,7 +117,7 @@ pub(crate) enum Silence {
     Http(#[from] Arc<reqwest::Error>),
 }
 
-impl Silence {
+impl NoAnswerReason {
     /// Returns whether the call may have taken effect all the same.
     pub(crate) fn may_have_arrived(&self) -> bool {
         !matches!(self, Self::Http(error) if error.is_connect())
@@ -133,7 +133,7 @@ pub(crate) fn quantity(value: &Value) -> Option<u64> {
 pub(crate) type Part = Result<Bytes, axum::Error>;
 
 #[derive(Debug)]
-enum Content {
+enum ReplyBody {
     Whole(Bytes),
     Streamed(Body),
 }
@@ -141,7 +141,7 @@ enum Content {
 /// An answer that stays charged to a memory budget until it is dropped.
 struct ChargedAnswer {
     text: Vec<u8>,
-    _memory: Vec<Reserved>,
+    _memory: Vec<AnswerBudgetReservation>,
 }
 
 impl AsRef<[u8]> for ChargedAnswer {
@@ -156,7 +156,7 @@ pub(crate) struct Reply {
     pub(crate) status: StatusCode,
     /// Head of the chain when the answer was made, where a node says so.
     pub(crate) head: Option<HeadMark>,
-    content: Content,
+    content: ReplyBody,
 }
 
 /// The members of an answer.
@@ -244,8 +244,8 @@ impl Reply {
         let (status, length) = (response.status(), response.content_length());
         let head = head_in(response.headers());
         let content = match length {
-            Some(0..=MAX_WHOLE_BYTES) => Content::Whole(response.bytes().await?),
-            _ => Content::Streamed(Body::new(reqwest::Body::from(response))),
+            Some(0..=MAX_WHOLE_BYTES) => ReplyBody::Whole(response.bytes().await?),
+            _ => ReplyBody::Streamed(Body::new(reqwest::Body::from(response))),
         };
         Ok(Self {
             status,
@@ -259,7 +259,7 @@ impl Reply {
         let reply = Self {
             status: response.status(),
             head: head_in(response.headers()),
-            content: Content::Streamed(response.into_body()),
+            content: ReplyBody::Streamed(response.into_body()),
         };
 
         // Reading ahead would lose the length, by which memory is reserved for a large answer.
@@ -273,7 +273,7 @@ impl Reply {
         Self {
             status,
             head: None,
-            content: Content::Whole(text.into()),
+            content: ReplyBody::Whole(text.into()),
         }
     }
 
@@ -389,22 +389,22 @@ impl Reply {
         Self {
             status: StatusCode::OK,
             head: None,
-            content: Content::Streamed(Body::from_stream(parts.chain(end))),
+            content: ReplyBody::Streamed(Body::from_stream(parts.chain(end))),
         }
     }
 
     pub(crate) fn into_parts(self) -> BoxStream<'static, Part> {
         match self.content {
-            Content::Whole(text) => futures::stream::once(ready(Ok(text))).boxed(),
-            Content::Streamed(body) => body.into_data_stream().boxed(),
+            ReplyBody::Whole(text) => futures::stream::once(ready(Ok(text))).boxed(),
+            ReplyBody::Streamed(body) => body.into_data_stream().boxed(),
         }
     }
 
     /// Returns the length of the answer, if it is known in advance.
     fn length(&self) -> Option<usize> {
         match &self.content {
-            Content::Whole(text) => Some(text.len()),
-            Content::Streamed(body) => body.size_hint().exact()?.try_into().ok(),
+            ReplyBody::Whole(text) => Some(text.len()),
+            ReplyBody::Streamed(body) => body.size_hint().exact()?.try_into().ok(),
         }
     }
 
@@ -465,14 +465,14 @@ impl Reply {
 
         let content = loop {
             match parts.next().await {
-                None => break Content::Whole(buffered.into()),
+                None => break ReplyBody::Whole(buffered.into()),
                 Some(Ok(part)) if (buffered.len() + part.len()) as u64 <= MAX_WHOLE_BYTES => {
                     buffered.extend_from_slice(&part);
                 }
                 // The answer is too large or broke off. Stream it, starting with what was read.
                 Some(part) => {
                     let already_read = futures::stream::iter([Ok(buffered.into()), part]);
-                    break Content::Streamed(Body::from_stream(already_read.chain(parts)));
+                    break ReplyBody::Streamed(Body::from_stream(already_read.chain(parts)));
                 }
             }
         };
@@ -485,14 +485,14 @@ impl Reply {
 
     /// Returns the members of a small answer to a batch.
     pub(crate) fn split(&self) -> Option<Vec<Self>> {
-        let Content::Whole(text) = &self.content else {
+        let ReplyBody::Whole(text) = &self.content else {
             return None;
         };
         let members: Vec<&RawValue> = json::from_slice(text).ok()?;
         let member = |member: &RawValue| Self {
             status: self.status,
             head: self.head,
-            content: Content::Whole(text.slice_ref(member.get().as_bytes())),
+            content: ReplyBody::Whole(text.slice_ref(member.get().as_bytes())),
         };
         Some(members.into_iter().map(member).collect())
     }
@@ -513,8 +513,8 @@ impl Reply {
     /// Returns the answer's text, if it is small.
     pub(crate) fn text(&self) -> Option<&[u8]> {
         match &self.content {
-            Content::Whole(text) => Some(text),
-            Content::Streamed(_) => None,
+            ReplyBody::Whole(text) => Some(text),
+            ReplyBody::Streamed(_) => None,
         }
     }
 
@@ -556,7 +556,7 @@ impl From<AnswerBuffer> for Reply {
         Self {
             status: StatusCode::OK,
             head: None,
-            content: Content::Streamed(Body::new(answer.into_body())),
+            content: ReplyBody::Streamed(Body::new(answer.into_body())),
         }
     }
 }
@@ -564,8 +564,8 @@ impl From<AnswerBuffer> for Reply {
 impl IntoResponse for Reply {
     fn into_response(self) -> Response {
         let body = match self.content {
-            Content::Whole(text) => Body::from(text),
-            Content::Streamed(body) => body,
+            ReplyBody::Whole(text) => Body::from(text),
+            ReplyBody::Streamed(body) => body,
         };
         let mut response = (self.status, body).into_response();
         if self.status != StatusCode::NO_CONTENT {

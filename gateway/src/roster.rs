@@ -10,7 +10,7 @@ use axolotl_common::{
 
 use crate::{
     nodes::{MAX_NODES, NodeEndpoints},
-    warnings::Warning,
+    warnings::GatewayWarning,
 };
 
 /// Updates `known_nodes` from the registry's status. Returns a warning if its list seems wrong.
@@ -19,13 +19,13 @@ pub(crate) fn update(
     pinned: Option<Hash>,
     status: &NodeList,
     is_callable: impl Fn(&NodeEndpoints) -> bool,
-) -> Option<Warning> {
+) -> Option<GatewayWarning> {
     match (pinned, status.genesis_hash) {
         (Some(ours), Some(theirs)) if ours != theirs => {
-            return Some(Warning::RegistryOfOtherChain(theirs));
+            return Some(GatewayWarning::RegistryOfOtherChain(theirs));
         }
         (Some(_), theirs) if theirs.is_none() || status.nodes.is_empty() => {
-            return Some(Warning::RegistryEmpty);
+            return Some(GatewayWarning::RegistryEmpty);
         }
         _ => {}
     }
@@ -46,7 +46,7 @@ pub(crate) fn update(
     let warning = earlier_nodes
         .iter()
         .any(is_callable)
-        .then_some(Warning::RegistryStale);
+        .then_some(GatewayWarning::RegistryStale);
 
     known_nodes.extend(earlier_nodes);
     known_nodes.truncate(MAX_NODES);

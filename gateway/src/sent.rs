@@ -44,22 +44,28 @@ struct SenderHistory {
     /// Sequence numbers and hashes, oldest first.
     transactions: VecDeque<(u64, B256)>,
     /// For each node, the sequence number up to which it has all of these transactions.
-    delivered_up_to: Vec<(Box<str>, u64)>,
+    delivered_sequence_by_node: Vec<(Box<str>, u64)>,
 }
 
 /// The recently sent transactions, by hash.
 #[derive(Debug, Default)]
-pub(crate) struct SentTable {
+pub(crate) struct SentTransactionTable {
     entries: HashMap<B256, SentTransaction>,
     insertion_order: VecDeque<B256>,
-    accounts: HashMap<Address, SenderHistory>,
+    history_by_sender: HashMap<Address, SenderHistory>,
     last_sequence: u64,
     total_bytes: usize,
 }
 
-impl SentTable {
+impl SentTransactionTable {
     /// Records that a node accepted a transaction.
-    pub(crate) fn insert(&mut self, now: Instant, sent: &call::Sent, node: &str, call: Bytes) {
+    pub(crate) fn insert(
+        &mut self,
+        now: Instant,
+        sent: &call::TransactionIdentity,
+        node: &str,
+        call: Bytes,
+    ) {
         self.forget_old(now);
 
         let call_bytes = call.len();
@@ -77,7 +83,7 @@ impl SentTable {
         self.entries.insert(sent.hash, entry);
         self.insertion_order.push_back(sent.hash);
         self.last_sequence += 1;
-        let account = self.accounts.entry(sent.sender).or_default();
+        let account = self.history_by_sender.entry(sent.sender).or_default();
         account
             .transactions
             .push_back((self.last_sequence, sent.hash));
@@ -147,9 +153,9 @@ impl SentTable {
         sender: &Address,
         node: &str,
     ) -> Option<(BTreeMap<u64, Bytes>, u64)> {
-        let account = self.accounts.get(sender)?;
+        let account = self.history_by_sender.get(sender)?;
         let delivered_up_to = account
-            .delivered_up_to
+            .delivered_sequence_by_node
             .iter()
             .find(|(name, _)| **name == *node)
             .map_or(0, |(_, sequence)| *sequence);
@@ -180,7 +186,7 @@ impl SentTable {
 
     /// Records that a node has a sender's transactions up to a sequence number.
     pub(crate) fn caught_up(&mut self, sender: &Address, node: &str, newest: u64) {
-        let Some(account) = self.accounts.get_mut(sender) else {
+        let Some(account) = self.history_by_sender.get_mut(sender) else {
             return;
         };
 
@@ -190,9 +196,11 @@ impl SentTable {
             .front()
             .map_or(0, |(sequence, _)| *sequence);
         account
-            .delivered_up_to
+            .delivered_sequence_by_node
             .retain(|(name, sequence)| **name != *node && *sequence >= oldest);
-        account.delivered_up_to.push((node.into(), newest));
+        account
+            .delivered_sequence_by_node
+            .push((node.into(), newest));
     }
 
     fn forget_old(&mut self, now: Instant) {
@@ -211,10 +219,10 @@ impl SentTable {
         if let Some(entry) = oldest.and_then(|hash| self.entries.remove(&hash)) {
             self.total_bytes -= entry.call.len();
 
-            let account = self.accounts.entry(entry.sender).or_default();
+            let account = self.history_by_sender.entry(entry.sender).or_default();
             account.transactions.pop_front();
             if account.transactions.is_empty() {
-                self.accounts.remove(&entry.sender);
+                self.history_by_sender.remove(&entry.sender);
             }
         }
     }
@@ -225,16 +233,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn transactions_are_remembered_for_seconds_and_within_bounds() {
+    fn sent_transactions_are_remembered_for_a_few_seconds_in_a_table_of_bounded_size() {
         let start = Instant::now();
         let at = |ms| start + Duration::from_millis(ms);
-        let sent = |number: u64| call::Sent {
+        let sent = |number: u64| call::TransactionIdentity {
             hash: B256::from(alloy_primitives::U256::from(number)),
             sender: Address::repeat_byte(1),
             // Answers to calls under way at one time come in any order.
             nonce: u64::MAX - number,
         };
-        let mut table = SentTable::default();
+        let mut table = SentTransactionTable::default();
         table.insert(at(0), &sent(1), "node1", Bytes::from_static(b"one"));
         table.insert(at(10), &sent(2), "node2", Bytes::from_static(b"two"));
         table.insert(at(20), &sent(3), "node1", Bytes::from_static(b"three"));

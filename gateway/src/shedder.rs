@@ -13,7 +13,7 @@ use std::{
 
 use alloy_primitives::Address;
 use axolotl_common::limits::BURST_TRANSACTIONS;
-use axolotl_shares::{ClientPath, Tally};
+use axolotl_shares::{ClientPath, ClientUsageTally};
 
 /// The target for a transaction's waiting time. As many transactions may be in flight as the nodes
 /// accepted in the last window of this length.
@@ -36,7 +36,7 @@ const ALLOWANCE: usize = MAX_MODEST_IN_FLIGHT;
 
 /// How a transaction in flight ended.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Outcome {
+pub(crate) enum InFlightOutcome {
     Accepted,
     /// The node had no room for it.
     Full {
@@ -49,7 +49,7 @@ pub(crate) enum Outcome {
 
 /// Which transactions of a request pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Pass {
+pub(crate) enum SheddingDecision {
     All,
     /// Only transactions with a tip above this value.
     Above(u128),
@@ -58,31 +58,31 @@ pub(crate) enum Pass {
 
 /// What happened in the current [`WINDOW`].
 #[derive(Debug, Default)]
-struct Window {
+struct ShedderWindow {
     accepted_count: usize,
     lowest_tip: Option<u128>,
     /// The senders that found a pool full. Each causes only one back-off, because it may just have
     /// used up its own share of the pool.
     refused_senders: HashSet<Address>,
     /// What clients have used of their connection's [`ALLOWANCE`].
-    used_allowance: Tally,
+    used_allowance: ClientUsageTally,
 }
 
 /// The load on the nodes, as one gateway sees it. Map entries belong to transactions in flight, or
 /// expire.
 #[derive(Debug)]
-pub(crate) struct Shedder {
-    in_flight: usize,
-    in_flight_by_client: Tally,
+pub(crate) struct LoadShedder {
+    transactions_in_flight: usize,
+    in_flight_by_client: ClientUsageTally,
     max_in_flight: usize,
-    window: Window,
+    window: ShedderWindow,
     window_start: Instant,
     /// The lowest tip of the last window in which a transaction passed.
     lowest_tip: Option<u128>,
     /// For each client, how many transactions are still to be shed, and when it last found a pool
     /// full. A client's back-off also applies to each hop before it, because otherwise a flood
     /// would escape by naming another address.
-    back_off: HashMap<ClientPath, (usize, Instant)>,
+    back_off_by_client: HashMap<ClientPath, (usize, Instant)>,
     /// Transactions that arrived beyond the limit during this overload. The first
     /// [`BURST_TRANSACTIONS`] of them pass. See [`Self::forgive_drained_excess`].
     excess_arrivals: usize,
@@ -91,16 +91,16 @@ pub(crate) struct Shedder {
     next_nonces: HashMap<Address, (u64, Instant)>,
 }
 
-impl Shedder {
+impl LoadShedder {
     pub(crate) fn new(now: Instant) -> Self {
         Self {
-            in_flight: 0,
-            in_flight_by_client: Tally::default(),
+            transactions_in_flight: 0,
+            in_flight_by_client: ClientUsageTally::default(),
             max_in_flight: MIN_LIMIT,
-            window: Window::default(),
+            window: ShedderWindow::default(),
             window_start: now,
             lowest_tip: None,
-            back_off: HashMap::new(),
+            back_off_by_client: HashMap::new(),
             excess_arrivals: 0,
             last_excess_at: now,
             next_nonces: HashMap::new(),
@@ -122,25 +122,32 @@ impl Shedder {
         self.max_in_flight = MIN_LIMIT.max(accepted_per_window as usize);
         self.lowest_tip = ended.lowest_tip.or(self.lowest_tip);
 
-        self.back_off
+        self.back_off_by_client
             .retain(|_, (_, last_full_at)| now - *last_full_at < WINDOW);
         self.next_nonces
             .retain(|_, (_, recorded_at)| now - *recorded_at < NONCE_TTL);
 
-        if self.in_flight < self.max_in_flight && now - self.last_excess_at >= CALM_INTERVAL {
+        if self.transactions_in_flight < self.max_in_flight
+            && now - self.last_excess_at >= CALM_INTERVAL
+        {
             self.excess_arrivals = 0;
         }
     }
 
     /// Decides on `count` consecutive sends as a whole, so that they are not cut between two
     /// nonces.
-    pub(crate) fn decide(&mut self, now: Instant, client: ClientPath, count: usize) -> Pass {
+    pub(crate) fn decide(
+        &mut self,
+        now: Instant,
+        client: ClientPath,
+        count: usize,
+    ) -> SheddingDecision {
         self.advance(now);
         self.forgive_drained_excess();
 
         let any_hop_backs_off = client.prefixes().any(|path| self.is_backing_off(path));
-        if !any_hop_backs_off && self.in_flight < self.max_in_flight {
-            return Pass::All;
+        if !any_hop_backs_off && self.transactions_in_flight < self.max_in_flight {
+            return SheddingDecision::All;
         }
 
         self.excess_arrivals = self.excess_arrivals.saturating_add(count);
@@ -153,25 +160,27 @@ impl Shedder {
 
         // The headroom for other addresses is larger than that for higher tips (below). A tip is
         // only a claim here, so higher tips must not be able to use up all of it.
-        let over_limit = self.in_flight.saturating_sub(self.max_in_flight);
+        let over_limit = self
+            .transactions_in_flight
+            .saturating_sub(self.max_in_flight);
         let has_headroom = over_limit < 3 * BURST_TRANSACTIONS;
         if has_headroom && !any_hop_backs_off && is_below_share {
-            return Pass::All;
+            return SheddingDecision::All;
         }
         if has_headroom && !self.is_backing_off(client) && self.use_allowance(client, count) {
-            return Pass::All;
+            return SheddingDecision::All;
         }
 
         // These transactions pay off the back-off of the client and of each hop before it.
         for path in client.prefixes() {
-            if let Some((remaining, _)) = self.back_off.get_mut(&path) {
+            if let Some((remaining, _)) = self.back_off_by_client.get_mut(&path) {
                 *remaining = remaining.saturating_sub(count);
             }
         }
 
         // One burst passes in each overload.
         if self.excess_arrivals <= BURST_TRANSACTIONS {
-            return Pass::All;
+            return SheddingDecision::All;
         }
 
         // After the burst, a transaction passes only by outbidding the lowest recent tip.
@@ -182,7 +191,7 @@ impl Shedder {
             .min();
         lowest_tip
             .filter(|_| over_limit < 2 * BURST_TRANSACTIONS)
-            .map_or(Pass::Nothing, Pass::Above)
+            .map_or(SheddingDecision::Nothing, SheddingDecision::Above)
     }
 
     /// Stops counting the part of a burst that the nodes have already handled, unless shedding has
@@ -191,17 +200,19 @@ impl Shedder {
     /// Clients that send a batch as soon as the last one is answered may stay above the limit for
     /// ever, while no queue grows. Counting every arrival would take that for an overload.
     fn forgive_drained_excess(&mut self) {
-        let is_overloaded = self.excess_arrivals > BURST_TRANSACTIONS || !self.back_off.is_empty();
+        let is_overloaded =
+            self.excess_arrivals > BURST_TRANSACTIONS || !self.back_off_by_client.is_empty();
         if !is_overloaded {
-            self.excess_arrivals = self
-                .excess_arrivals
-                .min(self.in_flight.saturating_sub(self.max_in_flight));
+            self.excess_arrivals = self.excess_arrivals.min(
+                self.transactions_in_flight
+                    .saturating_sub(self.max_in_flight),
+            );
         }
     }
 
     /// Returns whether transactions of a path are still to be shed, because it found a pool full.
     fn is_backing_off(&self, path: ClientPath) -> bool {
-        self.back_off
+        self.back_off_by_client
             .get(&path)
             .is_some_and(|(remaining, _)| *remaining > 0)
     }
@@ -221,7 +232,7 @@ impl Shedder {
 
     /// Counts a transaction as in flight until [`Self::leave`].
     pub(crate) fn enter(&mut self, client: ClientPath, tip: u128) {
-        self.in_flight += 1;
+        self.transactions_in_flight += 1;
         self.in_flight_by_client.add(client, 1);
         self.window.lowest_tip = Some(
             self.window
@@ -240,7 +251,7 @@ impl Shedder {
         }
 
         let is_modest = |path: ClientPath| {
-            !self.back_off.contains_key(&path)
+            !self.back_off_by_client.contains_key(&path)
                 && self.in_flight_by_client.held_through(path) <= MAX_MODEST_IN_FLIGHT
         };
         if is_modest(client.prefix(1)) {
@@ -251,7 +262,7 @@ impl Shedder {
 
     /// Records a nonce and returns `true`. Returns `false` if the transaction skips a nonce that
     /// was probably shed, because no block could include it then.
-    pub(crate) fn follow_nonce(&mut self, now: Instant, sender: Address, nonce: u64) -> bool {
+    pub(crate) fn admit_nonce(&mut self, now: Instant, sender: Address, nonce: u64) -> bool {
         if self.excess_arrivals == 0 {
             return true;
         }
@@ -268,14 +279,14 @@ impl Shedder {
     }
 
     /// Records how a transaction in flight ended.
-    pub(crate) fn leave(&mut self, now: Instant, client: ClientPath, outcome: Outcome) {
+    pub(crate) fn leave(&mut self, now: Instant, client: ClientPath, outcome: InFlightOutcome) {
         self.advance(now);
-        self.in_flight -= 1;
+        self.transactions_in_flight -= 1;
         self.in_flight_by_client.remove(client, 1);
 
         match outcome {
-            Outcome::Accepted => self.window.accepted_count += 1,
-            Outcome::Full { sender, nonce } => {
+            InFlightOutcome::Accepted => self.window.accepted_count += 1,
+            InFlightOutcome::Full { sender, nonce } => {
                 // The refused nonce is a gap until the sender repeats it.
                 if let Some((next_nonce, _)) = self.next_nonces.get_mut(&sender) {
                     *next_nonce = nonce.min(*next_nonce);
@@ -285,13 +296,13 @@ impl Shedder {
                 if is_first_refusal {
                     for path in client.prefixes() {
                         let (remaining, last_full_at) =
-                            self.back_off.entry(path).or_insert((0, now));
+                            self.back_off_by_client.entry(path).or_insert((0, now));
                         *remaining += BACK_OFF_TRANSACTIONS;
                         *last_full_at = now;
                     }
                 }
             }
-            Outcome::Failed => {}
+            InFlightOutcome::Failed => {}
         }
     }
 }

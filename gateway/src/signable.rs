@@ -5,7 +5,7 @@ use alloy_rpc_types_eth::TransactionRequest;
 
 /// Why signing would drop or change a field.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Unsignable {
+pub(crate) enum UnsignableReason {
     #[error("chainId does not match node's (have={have}, want={want})")]
     Chain { have: u64, want: u64 },
     #[error("transaction type not supported")]
@@ -17,9 +17,9 @@ pub(crate) enum Unsignable {
 }
 
 /// Returns the type that a request names, or else the one that its fields imply.
-pub(crate) fn type_of(request: &TransactionRequest) -> Result<TxType, Unsignable> {
+pub(crate) fn type_of(request: &TransactionRequest) -> Result<TxType, UnsignableReason> {
     match request.transaction_type {
-        Some(kind) => kind.try_into().map_err(|_| Unsignable::Type),
+        Some(kind) => kind.try_into().map_err(|_| UnsignableReason::Type),
         None if has_authorizations(request) => Ok(TxType::Eip7702),
         None if request.gas_price.is_none() => Ok(TxType::Eip1559),
         None if request.access_list.is_some() => Ok(TxType::Eip2930),
@@ -36,18 +36,18 @@ fn has_authorizations(request: &TransactionRequest) -> bool {
 
 /// Returns the transaction type of a request, if that type can carry each of the request's fields.
 /// `want` is the id of this chain.
-pub(crate) fn check(request: &TransactionRequest, want: u64) -> Result<TxType, Unsignable> {
+pub(crate) fn check(request: &TransactionRequest, want: u64) -> Result<TxType, UnsignableReason> {
     if let Some(have) = request.chain_id.filter(|have| *have != want) {
-        return Err(Unsignable::Chain { have, want });
+        return Err(UnsignableReason::Chain { have, want });
     }
     request
         .input
         .unique_input()
-        .map_err(|_| Unsignable::Input)?;
+        .map_err(|_| UnsignableReason::Input)?;
 
     let kind = type_of(request)?;
     if kind == TxType::Eip4844 || request.has_eip4844_fields() {
-        return Err(Unsignable::Type);
+        return Err(UnsignableReason::Type);
     }
 
     let has_fee_caps = matches!(kind, TxType::Eip1559 | TxType::Eip7702);
@@ -73,7 +73,7 @@ pub(crate) fn check(request: &TransactionRequest, want: u64) -> Result<TxType, U
     ];
 
     match dropped.into_iter().find(|(_, is_dropped)| *is_dropped) {
-        Some((field, _)) => Err(Unsignable::Field {
+        Some((field, _)) => Err(UnsignableReason::Field {
             kind: kind.into(),
             field,
         }),

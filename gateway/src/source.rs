@@ -5,7 +5,7 @@ use std::{ops::RangeInclusive, sync::Arc};
 use alloy_primitives::{B256, U64};
 use axolotl_common::head_mark::{HeadMark, MAX_HEIGHT};
 use axolotl_jsonrpc::{
-    log_query::{Blocks, LogQuery},
+    log_query::{LogQuery, LogQueryBlocks},
     params::BlockParam,
     reasons::BLOCK_NOT_HELD,
     source::BlockSource,
@@ -15,10 +15,10 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::{
-    call::{Call, request},
-    history::History,
+    call::{ClientCall, request},
+    history::OldChainHistory,
     pending::PoolFilter,
-    relay::{Relay, Route},
+    relay::{NodeSelection, Relay},
     reply::{Refused, Reply, quantity},
 };
 
@@ -30,16 +30,16 @@ const MAX_CONCURRENT_HEADERS: usize = 16;
 /// The chain as one call sees it.
 pub(crate) struct RemoteChain<'a> {
     pub(crate) relay: &'a Relay,
-    pub(crate) history: Option<&'a History>,
+    pub(crate) history: Option<&'a OldChainHistory>,
     /// The call's id. Nodes get it too, so that their answers pass through unchanged.
-    pub(crate) id: &'a str,
-    pub(crate) seen: HeadMark,
+    pub(crate) call_id: &'a str,
+    pub(crate) min_head: HeadMark,
 }
 
 impl RemoteChain<'_> {
-    async fn search(&self, query: &LogQuery, blocks: Blocks, seen: &HeadMark) -> Reply {
-        let search = request(self.id, "eth_getLogs", &json!([query.to_json(blocks)]));
-        self.relay.relay(&search, &Route::Read, seen).await
+    async fn search(&self, query: &LogQuery, blocks: LogQueryBlocks, seen: &HeadMark) -> Reply {
+        let search = request(self.call_id, "eth_getLogs", &json!([query.to_json(blocks)]));
+        self.relay.relay(&search, &NodeSelection::Read, seen).await
     }
 }
 
@@ -55,13 +55,18 @@ impl BlockSource for RemoteChain<'_> {
     type PoolCursor = PoolFilter;
 
     fn encode(&self, value: &impl Serialize) -> Result<Reply, Refused> {
-        Ok(Reply::result(Some(self.id), &json!(value)))
+        Ok(Reply::result(Some(self.call_id), &json!(value)))
     }
 
     async fn latest(&self) -> Result<u64, Refused> {
         let head = self
             .relay
-            .ask_at("eth_blockNumber", &json!([]), &Route::Read, &self.seen)
+            .ask_at(
+                "eth_blockNumber",
+                &json!([]),
+                &NodeSelection::Read,
+                &self.min_head,
+            )
             .await?;
         height(&head).ok_or_else(|| Refused::failed("the node's height is not a number"))
     }
@@ -88,17 +93,17 @@ impl BlockSource for RemoteChain<'_> {
 
     async fn logs(&self, query: Arc<LogQuery>) -> Result<Reply, Refused> {
         let search_this_chain =
-            Box::pin(async { Ok(self.search(&query, query.blocks(), &self.seen).await) });
+            Box::pin(async { Ok(self.search(&query, query.blocks(), &self.min_head).await) });
         let Some(history) = self.history else {
             return search_this_chain.await;
         };
 
-        let call = Call::new(
-            self.id,
+        let call = ClientCall::new(
+            self.call_id,
             "eth_getLogs",
             &json!([query.to_json(query.blocks())]),
         );
-        Box::pin(history.answer(self.relay, &call, &self.seen, search_this_chain)).await
+        Box::pin(history.answer(self.relay, &call, &self.min_head, search_this_chain)).await
     }
 
     async fn logs_page(
@@ -109,7 +114,7 @@ impl BlockSource for RemoteChain<'_> {
         let (from, to) = blocks.into_inner();
         let mut to = to.min(from + MAX_LOG_BLOCKS - 1);
         loop {
-            let blocks = Blocks::Range(BlockParam::Number(from), BlockParam::Number(to));
+            let blocks = LogQueryBlocks::Range(BlockParam::Number(from), BlockParam::Number(to));
             let reply = self.search(&query, blocks, &self.relay.nodes.shown()).await;
             let can_narrow = reply.status.is_success() && to > from;
             match reply.successful() {
@@ -125,7 +130,7 @@ impl BlockSource for RemoteChain<'_> {
     }
 
     async fn poll_pool(&self, cursor: &mut PoolFilter, full: bool) -> Result<Reply, Refused> {
-        if let Some(reply) = cursor.poll(self.relay, self.id).await {
+        if let Some(reply) = cursor.poll(self.relay, self.call_id).await {
             return Ok(reply);
         }
 

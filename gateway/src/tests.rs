@@ -25,8 +25,8 @@ use axolotl_common::{
 };
 use axolotl_jsonrpc::merged::MERGED_HEADER;
 use axolotl_service::{
-    http_client::Trust,
-    http_server::{self, ConnectionLimits, Connections, HttpServer},
+    http_client::TlsTrust,
+    http_server::{self, ConnectionLimits, ConnectionTable, HttpServer},
     request_id::REQUEST_ID_HEADER,
 };
 use axolotl_settings::Service;
@@ -42,7 +42,10 @@ use serde_json::{Value, json};
 use tokio::{task::JoinHandle, time::Instant};
 use tokio_util::sync::CancellationToken;
 
-use crate::{Config, GatewayArgs, call::Sent, gateway::Gateway, http, watch::Watch};
+use crate::{
+    GatewayArgs, GatewayConfig, call::TransactionIdentity, gateway::Gateway, http,
+    watch::GatewayMonitor,
+};
 
 /// Timeout for what comes about by itself.
 const SOON: Duration = Duration::from_secs(20);
@@ -114,8 +117,8 @@ struct Node {
 fn server() -> HttpServer {
     HttpServer {
         name: "test",
-        connections: Connections::new(ConnectionLimits::total(100)),
-        head_timeout: TIME,
+        connections: ConnectionTable::new(ConnectionLimits::total(100)),
+        request_head_timeout: TIME,
         write_timeout: TIME,
     }
 }
@@ -248,7 +251,7 @@ fn answer(chain: &Mutex<Chain>, headers: &HeaderMap, call: &Value) -> Response {
         "eth_getTransactionCount" => json!(format!("{:#x}", chain.pool.len())),
         "eth_sendRawTransaction" => {
             let raw: Data = serde_json::from_value(params[0].clone()).unwrap();
-            let hash = Sent::read(&raw).unwrap().hash;
+            let hash = TransactionIdentity::read(&raw).unwrap().hash;
             let client = headers.get("x-forwarded-for");
             let is_reserved = client
                 .zip(chain.reserve_for)
@@ -360,7 +363,7 @@ impl Client {
         Self::with(nodes, |_| {}).await
     }
 
-    async fn with(nodes: &[&Node], change: impl FnOnce(&mut Config)) -> Self {
+    async fn with(nodes: &[&Node], change: impl FnOnce(&mut GatewayConfig)) -> Self {
         let urls: Vec<String> = nodes
             .iter()
             .map(|node| format!("http://{}", node.address))
@@ -376,12 +379,16 @@ impl Client {
     }
 
     /// Starts a gateway, with the pin in its data directory if it can read one.
-    fn of(config: &Config) -> Self {
+    fn of(config: &GatewayConfig) -> Self {
         let directory = config.data_dir.as_deref();
         let pin = directory.and_then(|directory| crate::pin::Pin::load(directory).ok()?);
-        let client = crate::client::Client::new(Trust::System, config.node_token.clone(), None);
+        let client = crate::client::GatewayHttpClient::new(
+            TlsTrust::System,
+            config.node_token.clone(),
+            None,
+        );
         let gateway = Gateway::new(config, client.unwrap()).unwrap();
-        tokio::spawn(Watch::new(gateway.clone(), config, pin, Default::default()).run());
+        tokio::spawn(GatewayMonitor::new(gateway.clone(), config, pin, Default::default()).run());
         let (address, _, _) = serve(http::routes(gateway.clone()));
         let http = axolotl_service::http_client::builder()
             .no_proxy()
@@ -515,7 +522,7 @@ async fn development_accounts_sign_the_requests_of_tools() {
     let transfer = json!([{ "from": account, "to": account }]);
     let signed = client.call("eth_signTransaction", transfer).await;
     let raw: Data = serde_json::from_value(signed["raw"].clone()).unwrap();
-    assert_eq!(Sent::read(&raw).unwrap().sender, account);
+    assert_eq!(TransactionIdentity::read(&raw).unwrap().sender, account);
     assert!(node.chain().pool.is_empty(), "it was sent");
 }
 
@@ -544,7 +551,7 @@ async fn a_failed_nodes_transactions_are_resubmitted_before_the_next_nonce_is_re
 }
 
 #[tokio::test]
-async fn what_a_failed_node_accepted_waits_for_room_in_a_full_pool() {
+async fn a_failed_nodes_transaction_is_resubmitted_until_another_nodes_full_pool_has_room() {
     let mut nodes = [Node::start(1), Node::start(1)];
     let client = Client::before(&[&nodes[0], &nodes[1]]).await;
     let hash = client.send().await;
@@ -593,7 +600,7 @@ async fn transactions_go_to_ready_nodes() {
 }
 
 #[tokio::test]
-async fn a_filter_outlives_its_node() {
+async fn a_log_filter_keeps_working_after_a_node_fails() {
     let nodes = [Node::start(4), Node::start(4)];
     let client = Client::before(&[&nodes[0], &nodes[1]]).await;
     let filter = client
@@ -621,7 +628,7 @@ async fn a_filter_outlives_its_node() {
 }
 
 #[tokio::test]
-async fn an_address_is_looked_up_where_the_index_is() {
+async fn a_query_for_transactions_by_address_is_routed_to_a_node_with_the_address_index() {
     let nodes = [Node::start(1), Node::start(1), Node::start(1)];
     let client = Client::before(&[&nodes[0], &nodes[1], &nodes[2]]).await;
     let call = json!({ "jsonrpc": "2.0", "id": 7, "method": "axolotl_getTransactionsByAddress", "params": [] });
@@ -635,7 +642,7 @@ async fn an_address_is_looked_up_where_the_index_is() {
 }
 
 #[tokio::test]
-async fn a_creator_is_looked_up_where_index_and_state_are() {
+async fn a_contract_creator_query_is_routed_to_a_node_with_the_address_index_and_the_state() {
     let nodes = [Node::start(1), Node::start(1), Node::start(1)];
     let client = Client::before(&[&nodes[0], &nodes[1], &nodes[2]]).await;
     let call =
@@ -670,7 +677,7 @@ async fn old_logs_are_looked_up_where_the_blocks_are() {
 }
 
 #[tokio::test]
-async fn an_old_transaction_is_found_where_its_block_is() {
+async fn a_lookup_of_an_old_transaction_is_routed_to_a_node_that_holds_its_block() {
     let nodes = [Node::start(1), Node::start(1)];
     let client = Client::before(&[&nodes[0], &nodes[1]]).await;
     let (old, unknown) = (B256::repeat_byte(1), B256::repeat_byte(2));
@@ -703,7 +710,7 @@ async fn an_old_transaction_is_found_where_its_block_is() {
 }
 
 #[tokio::test]
-async fn a_filter_waits_for_blocks_that_no_node_has() {
+async fn polling_a_filter_fails_while_no_node_has_its_blocks_and_later_resumes_without_a_gap() {
     let node = Node::start(4);
     let client = Client::before(&[&node]).await;
     let filter = client.call("eth_newFilter", json!([{}])).await;
@@ -741,12 +748,12 @@ async fn the_status_names_nodes_without_the_keys_in_their_urls() {
 }
 
 #[tokio::test]
-async fn clients_show_a_token_and_nodes_get_their_own() {
+async fn clients_need_the_client_token_and_the_gateway_sends_nodes_a_separate_token() {
     let node = Node::start(1);
     let client = Client::with(&[&node], |args| {
-        args.access.token = Some("a-token-of-clients".parse().unwrap());
+        args.access.token_file = Some("a-token-of-clients".parse().unwrap());
         args.node_token = Some("a-token-of-nodes".parse().unwrap());
-        args.access.methods = "eth_blockNumber".parse().unwrap();
+        args.access.allowed_methods = "eth_blockNumber".parse().unwrap();
     })
     .await;
     let post = async |token: &str, body: &Value| {

@@ -11,24 +11,24 @@ use std::{
 use axolotl_shares::ClientPath;
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::shedder::{Outcome, Shedder};
+use crate::shedder::{InFlightOutcome, LoadShedder};
 
-/// A handle of the gateway's [`Shedder`].
+/// A handle of the gateway's [`LoadShedder`].
 #[derive(Clone, Debug)]
-pub(crate) struct SharedShedder(Arc<Mutex<Shedder>>);
+pub(crate) struct SharedShedder(Arc<Mutex<LoadShedder>>);
 
 impl SharedShedder {
     pub(crate) fn new() -> Self {
-        Self(Arc::new(Mutex::new(Shedder::new(Instant::now()))))
+        Self(Arc::new(Mutex::new(LoadShedder::new(Instant::now()))))
     }
 
-    pub(crate) fn lock(&self) -> MutexGuard<'_, Shedder> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, LoadShedder> {
         self.0.lock()
     }
 
-    pub(crate) fn enter(&self, client: ClientPath, tip: u128) -> Ticket {
+    pub(crate) fn enter(&self, client: ClientPath, tip: u128) -> InFlightTicket {
         self.lock().enter(client, tip);
-        Ticket {
+        InFlightTicket {
             shedder: self.clone(),
             client,
             is_released: AtomicBool::new(false),
@@ -38,17 +38,17 @@ impl SharedShedder {
 
 /// Counts a transaction as in flight until it is released or dropped.
 #[derive(Debug)]
-pub(crate) struct Ticket {
+pub(crate) struct InFlightTicket {
     shedder: SharedShedder,
     client: ClientPath,
     is_released: AtomicBool,
 }
 
-impl Ticket {
+impl InFlightTicket {
     /// Returns the client, if a node should be asked for a place in the reserve that its full pool
     /// keeps for other addresses.
     pub(crate) fn reserve_for(&self) -> Option<ClientPath> {
-        let client = self.client.known()?;
+        let client = self.client.non_empty()?;
         self.shedder
             .lock()
             .claim_second_call(client)
@@ -56,7 +56,7 @@ impl Ticket {
     }
 
     /// Reports the transaction's outcome to the shedder. Only the first call has an effect.
-    pub(crate) fn release(&self, outcome: Outcome) {
+    pub(crate) fn release(&self, outcome: InFlightOutcome) {
         if !self.is_released.swap(true, Relaxed) {
             self.shedder
                 .lock()
@@ -65,8 +65,8 @@ impl Ticket {
     }
 }
 
-impl Drop for Ticket {
+impl Drop for InFlightTicket {
     fn drop(&mut self) {
-        self.release(Outcome::Failed);
+        self.release(InFlightOutcome::Failed);
     }
 }

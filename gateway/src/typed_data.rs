@@ -11,7 +11,7 @@ use alloy_primitives::{Address, B256};
 use axolotl_common::json;
 use serde_json::value::RawValue;
 
-use crate::{call::Call, reply::Refused};
+use crate::{call::ClientCall, reply::Refused};
 
 /// The maximum number of members and array dimensions in the expanded primary type, and so its
 /// greatest depth. Permits and orders have some dozens.
@@ -39,7 +39,7 @@ enum TypedDataError {
 }
 
 /// Reads the parameters of `eth_signTypedData`: the account, and the hash that it signs.
-pub(crate) fn read(call: &Call) -> Result<(Address, B256), Refused> {
+pub(crate) fn read(call: &ClientCall) -> Result<(Address, B256), Refused> {
     let (address, data): (Address, Box<RawValue>) = call.params().map_err(Refused::invalid)?;
 
     // The data is an object or, from older tools, a string that holds one. Unwrap one level and

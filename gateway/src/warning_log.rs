@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::warnings::Warning;
+use crate::warnings::GatewayWarning;
 
 /// Interval at which warnings that persist are logged again.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(3_600);
@@ -10,8 +10,8 @@ const REMINDER_INTERVAL: Duration = Duration::from_secs(3_600);
 /// The conditions of the last check, and what the log already says about them.
 pub(crate) struct WarningLog {
     /// The current conditions, each with the time at which it was first found.
-    conditions: Vec<(Warning, Instant)>,
-    logged_warnings: Vec<Warning>,
+    conditions: Vec<(GatewayWarning, Instant)>,
+    logged_warnings: Vec<GatewayWarning>,
     last_reminder_at: Instant,
 }
 
@@ -26,7 +26,7 @@ impl WarningLog {
 
     /// Takes the conditions that a check has found. Returns those that are warnings by now, and
     /// logs the new ones.
-    pub(crate) fn update(&mut self, found: Vec<Warning>) -> &[Warning] {
+    pub(crate) fn update(&mut self, found: Vec<GatewayWarning>) -> &[GatewayWarning] {
         let dated = found.into_iter().map(|warning| {
             let earlier = self
                 .conditions
@@ -37,7 +37,7 @@ impl WarningLog {
         });
         self.conditions = dated.collect();
 
-        let warnings: Vec<Warning> = self
+        let warnings: Vec<GatewayWarning> = self
             .conditions
             .iter()
             .filter(|(warning, since)| since.elapsed() >= warning.delay())

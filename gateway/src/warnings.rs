@@ -22,7 +22,7 @@ const REPIN: &str = "to switch chains on purpose, stop the gateway, delete gatew
 
 /// A condition that is logged and shown at `/status`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Warning {
+pub(crate) enum GatewayWarning {
     #[error(
         "the registry lists no nodes of this gateway's chain; using the last known nodes. If the registry lost its data, restore it from a backup"
     )]
@@ -73,7 +73,7 @@ pub(crate) enum Warning {
     HistoryUnused,
 }
 
-impl Warning {
+impl GatewayWarning {
     /// Returns the warning about a certificate that is due for renewal, and valid until `end`.
     pub(crate) fn of_certificate(end: SystemTime) -> Self {
         if SystemTime::now() <= end {

@@ -1,5 +1,5 @@
 //! The background task that tracks the registry and the nodes, saves the [`Pin`], and reports
-//! warnings. A server is polled unless its [`Feed`], a response that stays open, is live.
+//! warnings. A server is polled unless its [`ServerFeed`], a response that stays open, is live.
 
 use std::{
     path::PathBuf,
@@ -8,14 +8,14 @@ use std::{
 };
 
 use axolotl_common::Hash;
-use axolotl_service::{registry_urls::RegistryUrls, tls::Expiry, url_secrets};
+use axolotl_service::{registry_urls::RegistryUrls, tls::CertificateExpiry, url_secrets};
 use futures::future::{OptionFuture, join, join_all};
 use tokio::{sync::Notify, task::spawn_blocking, time::sleep};
 
 use crate::{
-    client::{CachedList, Probe, STATUS_TIMEOUT},
-    config::Config,
-    feed::Feed,
+    client::{CachedList, NodeProbeResult, STATUS_TIMEOUT},
+    config::GatewayConfig,
+    feed::ServerFeed,
     floor::KnownFloor,
     gateway::Gateway,
     history::monitor,
@@ -25,7 +25,7 @@ use crate::{
     roster,
     sent::{CUT_OFF_TIME, GOSSIP_TIME},
     warning_log::WarningLog,
-    warnings::Warning,
+    warnings::GatewayWarning,
 };
 
 /// The interval at which the registry and the nodes are polled.
@@ -37,21 +37,21 @@ const FAST_POLL_INTERVAL: Duration = Duration::from_millis(50);
 const FAST_POLL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The gateway's background task.
-pub(crate) struct Watch {
+pub(crate) struct GatewayMonitor {
     gateway: Gateway,
     registry: Option<RegistryUrls>,
     token_file: Option<PathBuf>,
     data_dir: Option<PathBuf>,
-    certificate_expiry: Expiry,
+    certificate_expiry: CertificateExpiry,
     configured_nodes: Vec<NodeEndpoints>,
     /// The nodes that the registry has listed. They are kept while the registry is down.
     registry_nodes: Vec<NodeEndpoints>,
     cached_node_list: CachedList,
-    floor: KnownFloor,
+    history_floor: KnownFloor,
     /// At most one feed for each node that is ready.
-    node_feeds: Vec<(Arc<Node>, Feed)>,
+    node_feeds: Vec<(Arc<Node>, ServerFeed)>,
     /// While this feed is live, `cached_node_list` is up to date.
-    registry_feed: Option<Feed>,
+    registry_feed: Option<ServerFeed>,
     feed_ended: Arc<Notify>,
     saved_pin: Option<Pin>,
     /// The nodes that the registry considers unhealthy. The registry reports them, so the gateway
@@ -71,19 +71,19 @@ fn name_of_configured(urls: &[String], index: usize) -> String {
     }
 }
 
-impl Watch {
+impl GatewayMonitor {
     pub(crate) fn new(
         gateway: Gateway,
-        config: &Config,
+        config: &GatewayConfig,
         saved: Option<Pin>,
-        certificate: Expiry,
+        certificate: CertificateExpiry,
     ) -> Self {
         let configured_nodes: Vec<NodeEndpoints> = config
-            .nodes
+            .node_urls
             .iter()
             .enumerate()
             .map(|(index, url)| NodeEndpoints {
-                name: name_of_configured(&config.nodes, index),
+                name: name_of_configured(&config.node_urls, index),
                 urls: vec![url.to_owned()],
                 peer_id: None,
                 is_observer: false,
@@ -113,7 +113,7 @@ impl Watch {
             configured_nodes,
             registry_nodes,
             cached_node_list: None,
-            floor,
+            history_floor: floor,
             node_feeds: Vec::new(),
             registry_feed: None,
             feed_ended: Arc::default(),
@@ -134,20 +134,23 @@ impl Watch {
         loop {
             let poll_started_at = Instant::now();
             let mut warnings = self.poll().await;
-            self.floor.follow_nodes(&self.gateway.relay).await;
-            self.gateway.relay.nodes.set_floor(self.floor.get());
+            self.history_floor.follow_nodes(&self.gateway.relay).await;
+            self.gateway.relay.nodes.set_floor(self.history_floor.get());
             self.open_node_feeds();
 
             warnings.extend(self.save_pin().await.err());
             warnings.extend(
                 self.certificate_expiry
                     .due(SystemTime::now())
-                    .map(Warning::of_certificate),
+                    .map(GatewayWarning::of_certificate),
             );
             if let Some(history_warnings) = &history_warnings {
                 warnings.extend_from_slice(&history_warnings.borrow());
             }
-            warnings.extend(self.lacks_current_node().then_some(Warning::NoCurrentNode));
+            warnings.extend(
+                self.lacks_current_node()
+                    .then_some(GatewayWarning::NoCurrentNode),
+            );
             self.report(warnings);
 
             let nodes = &self.gateway.relay.nodes;
@@ -165,7 +168,7 @@ impl Watch {
             };
             tokio::select! {
                 biased;
-                () = self.gateway.closing.cancelled() => return,
+                () = self.gateway.shutdown.cancelled() => return,
                 () = self.feed_ended.notified() => {}
                 () = sleep(pause) => {}
             }
@@ -173,7 +176,7 @@ impl Watch {
     }
 
     /// Polls the nodes and the registry, unless they have a live feed. Returns the problems found.
-    async fn poll(&mut self) -> Vec<Warning> {
+    async fn poll(&mut self) -> Vec<GatewayWarning> {
         let relay = &self.gateway.relay;
         // Read the pinned hash before polling. Otherwise a registry that answers just before its
         // genesis would look like one that has lost it.
@@ -182,14 +185,14 @@ impl Watch {
         let nodes = relay.nodes.all();
         let has_live_feed = |node: &Arc<Node>| {
             let is_its_feed =
-                |(source, feed): &(_, Feed)| Arc::ptr_eq(source, node) && feed.is_live();
+                |(source, feed): &(_, ServerFeed)| Arc::ptr_eq(source, node) && feed.is_live();
             // A failed call makes a node unready, so that it is probed despite its feed.
             node.is_ready() && self.node_feeds.iter().any(is_its_feed)
         };
         let nodes_to_probe = nodes.iter().filter(|node| !has_live_feed(node));
         let probes = join_all(nodes_to_probe.map(|node| probe(relay, node)));
 
-        let is_registry_feed_live = self.registry_feed.as_ref().is_some_and(Feed::is_live);
+        let is_registry_feed_live = self.registry_feed.as_ref().is_some_and(ServerFeed::is_live);
         let up_to_date_list = self
             .cached_node_list
             .as_ref()
@@ -214,8 +217,9 @@ impl Watch {
                 self.open_registry_feed(pinned);
                 let relay = &self.gateway.relay;
                 if pinned.is_none() || pinned == status.genesis_hash {
-                    self.floor.follow_registry(status.block_retention_floor);
-                    relay.nodes.set_floor(self.floor.get());
+                    self.history_floor
+                        .follow_registry(status.block_retention_floor);
+                    relay.nodes.set_floor(self.history_floor.get());
                 }
 
                 self.unhealthy_node_names = status
@@ -227,7 +231,7 @@ impl Watch {
 
                 let callable = relay.nodes.callable();
                 let is_callable = |endpoints: &NodeEndpoints| {
-                    callable.iter().any(|node| node.place == *endpoints)
+                    callable.iter().any(|node| node.endpoints == *endpoints)
                 };
                 warnings.push(roster::update(
                     &mut self.registry_nodes,
@@ -239,12 +243,14 @@ impl Watch {
             }
             Some(Err(error)) => {
                 let cause = error.explain("READ_TOKEN_FILE");
-                warnings.push(Some(Warning::RegistryUnreachable { cause }));
+                warnings.push(Some(GatewayWarning::RegistryUnreachable { cause }));
             }
         }
 
-        let is_reported_by_registry = |warning: &Warning| match warning {
-            Warning::NodeUnreachable { node, .. } => self.unhealthy_node_names.contains(node),
+        let is_reported_by_registry = |warning: &GatewayWarning| match warning {
+            GatewayWarning::NodeUnreachable { node, .. } => {
+                self.unhealthy_node_names.contains(node)
+            }
             _ => false,
         };
         warnings
@@ -268,7 +274,10 @@ impl Watch {
     /// Opens the registry's feed once the cached list belongs to the pinned chain. A list from
     /// before the genesis is always polled, because it must never be out of date.
     fn open_registry_feed(&mut self, pinned: Option<Hash>) {
-        if self.registry_feed.as_ref().is_none_or(Feed::is_spent)
+        if self
+            .registry_feed
+            .as_ref()
+            .is_none_or(ServerFeed::may_reopen)
             && let Some((urls, (tag, list))) =
                 self.registry.as_ref().zip(self.cached_node_list.as_ref())
             && pinned.is_some()
@@ -286,7 +295,7 @@ impl Watch {
         let relay = &self.gateway.relay;
         let needs_feed = |node: &Node| node.is_ready() && node.address().is_some();
         self.node_feeds
-            .retain(|(node, feed)| needs_feed(node) && !feed.is_spent());
+            .retain(|(node, feed)| needs_feed(node) && !feed.may_reopen());
 
         for node in relay.nodes.all().iter().filter(|node| needs_feed(node)) {
             let has_feed = self
@@ -304,7 +313,7 @@ impl Watch {
     /// Gives the relay the current list of nodes, and fails over from the nodes that were removed.
     async fn update_node_list(&self) {
         let relay = &self.gateway.relay;
-        let removed_nodes = relay.nodes.follow(
+        let removed_nodes = relay.nodes.replace_list(
             self.configured_nodes
                 .iter()
                 .chain(&self.registry_nodes)
@@ -317,7 +326,7 @@ impl Watch {
 
     /// Writes the pin if it changed. A failure is only a warning, because a full disk is no reason
     /// to stop serving.
-    async fn save_pin(&mut self) -> Result<(), Warning> {
+    async fn save_pin(&mut self) -> Result<(), GatewayWarning> {
         let genesis = self.gateway.relay.client.genesis();
         let Some((directory, genesis_hash)) = self.data_dir.clone().zip(genesis) else {
             return Ok(());
@@ -326,17 +335,18 @@ impl Watch {
         let pin = Pin {
             genesis_hash,
             nodes: self.registry_nodes.clone(),
-            floor: self.floor.clone(),
+            floor: self.history_floor.clone(),
         };
         if self.saved_pin.as_ref() != Some(&pin) {
             let saved = spawn_blocking(move || pin.save(&directory).map(|()| pin)).await;
             let saved = saved.unwrap_or_else(|error| Err(error.into()));
-            self.saved_pin = Some(saved.map_err(|error| Warning::PinNotSaved(error.kind()))?);
+            self.saved_pin =
+                Some(saved.map_err(|error| GatewayWarning::PinNotSaved(error.kind()))?);
         }
         Ok(())
     }
 
-    fn report(&mut self, found: Vec<Warning>) {
+    fn report(&mut self, found: Vec<GatewayWarning>) {
         let warnings = self.warning_log.update(found).to_vec();
         let count = warnings.len() as u64;
         self.gateway.warnings.send_replace(warnings);
@@ -345,9 +355,9 @@ impl Watch {
 }
 
 /// Asks a node for its status, and records whether it can be called.
-async fn probe(relay: &Relay, node: &Arc<Node>) -> Option<Warning> {
+async fn probe(relay: &Relay, node: &Arc<Node>) -> Option<GatewayWarning> {
     match relay.client.probe(node).await {
-        Probe::Synced {
+        NodeProbeResult::Synced {
             address,
             head,
             is_ready,
@@ -357,19 +367,19 @@ async fn probe(relay: &Relay, node: &Arc<Node>) -> Option<Warning> {
         }
         // A node that stops being ready is cut off from the others, and so are the transactions
         // that it accepted last. It counts as lost until the next probe, and then serves reads.
-        Probe::Synced { .. } => relay.lose(node, CUT_OFF_TIME).await,
-        Probe::Busy => {}
-        Probe::Unavailable => relay.lose(node, GOSSIP_TIME).await,
-        Probe::Failed(error) => {
+        NodeProbeResult::Synced { .. } => relay.lose(node, CUT_OFF_TIME).await,
+        NodeProbeResult::Busy => {}
+        NodeProbeResult::Unavailable => relay.lose(node, GOSSIP_TIME).await,
+        NodeProbeResult::Failed(error) => {
             relay.lose(node, GOSSIP_TIME).await;
-            let node = node.place.name.clone();
+            let node = node.endpoints.name.clone();
             let cause = error.explain("RPC_TOKEN_FILE");
-            return Some(Warning::NodeUnreachable { node, cause });
+            return Some(GatewayWarning::NodeUnreachable { node, cause });
         }
-        Probe::OtherChain(genesis) => {
+        NodeProbeResult::OtherChain(genesis) => {
             relay.lose(node, GOSSIP_TIME).await;
-            let node = node.place.name.clone();
-            return Some(Warning::NodeOfOtherChain { node, genesis });
+            let node = node.endpoints.name.clone();
+            return Some(GatewayWarning::NodeOfOtherChain { node, genesis });
         }
     }
     None

@@ -6,14 +6,14 @@ use axolotl_common::head_mark::HeadMark;
 use axolotl_jsonrpc::{
     error::RpcError,
     log_query::LogQuery,
-    notification::Notifier,
+    notification::NotificationEncoder,
     source::{EventError, EventSource},
     subscriptions::Subscriber,
-    websocket::{Backend, Message},
+    websocket::{Backend, WebSocketAnswer},
 };
 use axolotl_service::{
-    http_server::websocket::{CloseCode, End},
-    rpc_access::Grant,
+    http_server::websocket::{CloseCode, WebSocketCloseReason},
+    rpc_access::AccessGrant,
 };
 use axolotl_shares::ClientPath;
 use bytes::Bytes;
@@ -31,20 +31,20 @@ use crate::{
 
 /// One client's connection.
 #[derive(Clone)]
-pub(crate) struct Socket {
+pub(crate) struct GatewayWebSocket {
     pub(crate) gateway: Gateway,
     pub(crate) client: ClientPath,
-    pub(crate) grant: Grant,
+    pub(crate) grant: AccessGrant,
     /// The head that the client has seen elsewhere.
-    pub(crate) seen: Option<HeadMark>,
+    pub(crate) min_head: Option<HeadMark>,
 }
 
-impl Backend for Socket {
-    fn grant(&self) -> &Grant {
+impl Backend for GatewayWebSocket {
+    fn grant(&self) -> &AccessGrant {
         &self.grant
     }
 
-    async fn answer(&self, body: Bytes, subscriber: Subscriber) -> Option<Message> {
+    async fn answer(&self, body: Bytes, subscriber: Subscriber) -> Option<WebSocketAnswer> {
         let caller = Caller {
             client: self.client,
             subscriber: Some(subscriber),
@@ -52,17 +52,17 @@ impl Backend for Socket {
             may_cache_nonces: true,
             grant: self.grant.clone(),
         };
-        let seen = self.gateway.newest(self.seen);
+        let seen = self.gateway.newest_head(self.min_head);
         let reply = self.gateway.answer(body, caller, seen).await;
         Some(match reply.text() {
             Some([]) => return None,
-            Some(text) => Message::Whole(vec![Bytes::copy_from_slice(text)]),
-            None => Message::Streamed(reply.into_parts().map_err(|_| broken_off()).boxed()),
+            Some(text) => WebSocketAnswer::Whole(vec![Bytes::copy_from_slice(text)]),
+            None => WebSocketAnswer::Streamed(reply.into_parts().map_err(|_| broken_off()).boxed()),
         })
     }
 }
 
-impl EventSource for Socket {
+impl EventSource for GatewayWebSocket {
     type Transaction = Arc<PendingTransaction>;
 
     fn head(&self) -> HeadMark {
@@ -70,14 +70,18 @@ impl EventSource for Socket {
     }
 
     fn head_changes(&self) -> BoxStream<'static, ()> {
-        let heads = self.gateway.blocks.follow_head();
+        let heads = self.gateway.block_reader.follow_head();
         Box::pin(stream::unfold(heads, |mut heads| async {
             Some((heads.changed().await.ok()?, heads))
         }))
     }
 
-    async fn notify_header(&self, height: u64, mut out: Notifier) -> Result<Notifier, EventError> {
-        out.push(&self.gateway.blocks.header(height).await?.json)?;
+    async fn notify_header(
+        &self,
+        height: u64,
+        mut out: NotificationEncoder,
+    ) -> Result<NotificationEncoder, EventError> {
+        out.push(&self.gateway.block_reader.header(height).await?.json)?;
         Ok(out)
     }
 
@@ -86,21 +90,21 @@ impl EventSource for Socket {
         query: Arc<LogQuery>,
         height: u64,
         after: Option<u64>,
-        mut out: Notifier,
-    ) -> Result<Notifier, EventError> {
-        let blocks = &self.gateway.blocks;
+        mut out: NotificationEncoder,
+    ) -> Result<NotificationEncoder, EventError> {
+        let blocks = &self.gateway.block_reader;
         blocks.logs(&query, height, after, &mut out).await?;
         Ok(out)
     }
 
     async fn transactions(&self) -> Receiver<Self::Transaction> {
-        self.gateway.pending.subscribe().await
+        self.gateway.pending_feed.subscribe().await
     }
 
     fn notify_transaction(
         tx: &Self::Transaction,
         full: bool,
-        out: &mut Notifier,
+        out: &mut NotificationEncoder,
     ) -> Result<(), RpcError> {
         if full {
             out.push(&tx.json)
@@ -116,7 +120,7 @@ impl EventSource for Socket {
 
 /// Returns the reason for closing a connection on which a streamed answer broke off. The client
 /// cannot know what is missing, nor be sent another answer to the same call.
-fn broken_off() -> End {
+fn broken_off() -> WebSocketCloseReason {
     let reason = "the node failed within a large answer; connect again, and repeat the call";
-    End::new(CloseCode::Again, reason)
+    WebSocketCloseReason::new(CloseCode::Again, reason)
 }

@@ -5,7 +5,7 @@
 //! * [`handover`]: an appointment during a recovery.
 //! * [`split`]: a registry that tries to fork the chain.
 //!
-//! Not modelled: blocks and locks (see [`Recovery`](crate::Recovery)), and counters (see
+//! Not modelled: blocks and locks (see [`RecoveryModel`](crate::RecoveryModel)), and counters (see
 //! [`lockout`](crate::lockout)).
 
 pub mod appointment;

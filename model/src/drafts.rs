@@ -5,9 +5,9 @@
 //! masks.
 
 use crate::{
-    bounds::{Bounds, Second},
+    bounds::{RecoveryModelBounds, SecondRegistryKind},
     rules::{self, Mutant},
-    state::{Draft, Lock, MAX_BALLOTS, MAX_NODES, Node, State, Value},
+    state::{Draft, Lock, MAX_BALLOTS, MAX_NODES, PackedNodeState, RecoveryModelState, Value},
 };
 
 /// The block of the first height that carries the planned record.
@@ -15,9 +15,9 @@ pub(crate) const PLANNED_BLOCK: Value = 2;
 
 /// The model: bounds, and the broken rule.
 #[derive(Clone, Copy, Debug)]
-pub struct Recovery {
+pub struct RecoveryModel {
     /// Bounds of the configuration.
-    pub bounds: Bounds,
+    pub bounds: RecoveryModelBounds,
     /// The broken rule.
     pub mutant: Mutant,
 }
@@ -25,43 +25,47 @@ pub struct Recovery {
 /// A draft and the new set, one bit per node.
 pub(crate) type Drafted = (Draft, u8);
 
-impl Recovery {
+impl RecoveryModel {
     /// Returns the number of nodes, including learners.
-    pub(crate) fn nodes(&self) -> usize {
-        self.bounds.members + self.bounds.learners
+    pub(crate) fn node_count(&self) -> usize {
+        self.bounds.initial_member_count + self.bounds.learner_count
     }
 
     /// Returns the highest ballot of the first registry, where there is a second one.
     pub(crate) fn max_ballot_of_first_registry(&self) -> u8 {
-        MAX_BALLOTS as u8 - self.bounds.second_ballots
+        MAX_BALLOTS as u8 - self.bounds.second_registry_ballot_count
     }
 
     /// Returns the index of the registry that a ballot belongs to.
-    pub(crate) fn owner(&self, ballot: u8) -> usize {
+    pub(crate) fn registry_of_ballot(&self, ballot: u8) -> usize {
         usize::from(
-            self.bounds.second != Second::None && ballot > self.max_ballot_of_first_registry(),
+            self.bounds.second_registry != SecondRegistryKind::None
+                && ballot > self.max_ballot_of_first_registry(),
         )
     }
 
     /// Returns the ballot and the draft of a signed record with this number.
-    pub(crate) fn record(&self, state: &State, number: u8) -> Option<(u8, Draft)> {
+    pub(crate) fn record(&self, state: &RecoveryModelState, number: u8) -> Option<(u8, Draft)> {
         self.records(state)
-            .find(|(_, draft)| draft.number == number)
+            .find(|(_, draft)| draft.new_epoch == number)
     }
 
     /// Returns every signed record, with its ballot.
-    pub(crate) fn records<'a>(&self, state: &'a State) -> impl Iterator<Item = (u8, Draft)> + 'a {
+    pub(crate) fn records<'a>(
+        &self,
+        state: &'a RecoveryModelState,
+    ) -> impl Iterator<Item = (u8, Draft)> + 'a {
         (1..)
             .zip(state.drafts)
-            .filter(|(ballot, _)| state.signed >> (ballot - 1) & 1 == 1)
+            .filter(|(ballot, _)| state.signed_ballot_mask >> (ballot - 1) & 1 == 1)
     }
 
     /// Returns whether a node votes in an epoch.
-    pub(crate) fn is_member(&self, state: &State, node: usize, epoch: u8) -> bool {
+    pub(crate) fn is_member(&self, state: &RecoveryModelState, node: usize, epoch: u8) -> bool {
         if epoch == 0 {
-            return node < self.bounds.members;
+            return node < self.bounds.initial_member_count;
         }
-        if self.bounds.planned {
+        if self.bounds.has_planned_record {
             return epoch == 1 && self.is_planned_member(node);
         }
         self.record(state, epoch)
@@ -70,45 +74,45 @@ impl Recovery {
 
     /// Returns whether a node is the byzantine member.
     pub(crate) fn is_liar(&self, node: usize) -> bool {
-        self.bounds.liar && node == 0
+        self.bounds.has_byzantine_member && node == 0
     }
 
     /// Returns whether the planned record names a node: all but the first member, and the learner.
     pub(crate) fn is_planned_member(&self, node: usize) -> bool {
-        self.bounds.planned && (1..=self.bounds.members).contains(&node)
+        self.bounds.has_planned_record && (1..=self.bounds.initial_member_count).contains(&node)
     }
 
     /// Returns the epoch that a registry recovers: that of the newest record in its store.
-    pub(crate) fn recovered_epoch(&self, state: &State, registry: usize) -> u8 {
-        if self.bounds.planned || self.mutant == Mutant::RecordNotDurable {
+    pub(crate) fn recovered_epoch(&self, state: &RecoveryModelState, registry: usize) -> u8 {
+        if self.bounds.has_planned_record || self.mutant == Mutant::RecordNotDurable {
             return 0;
         }
         self.records(state)
-            .filter(|(ballot, _)| self.owner(*ballot) == registry)
-            .map(|(_, draft)| draft.number)
+            .filter(|(ballot, _)| self.registry_of_ballot(*ballot) == registry)
+            .map(|(_, draft)| draft.new_epoch)
             .max()
             .unwrap_or(0)
     }
 
     /// Returns whether the steps of a recovery are modelled one by one.
     pub(crate) fn is_staged(&self, epoch: u8) -> bool {
-        self.bounds.staging && (epoch == 0 || self.bounds.planned)
+        self.bounds.has_separate_staging_step && (epoch == 0 || self.bounds.has_planned_record)
     }
 
     /// Returns whether a registry may recover at all with fewer members than a quorum.
-    pub(crate) fn may_recover(&self, state: &State, registry: usize) -> bool {
-        if self.bounds.leased {
-            return state.named >> registry & 1 == 1;
+    pub(crate) fn may_recover(&self, state: &RecoveryModelState, registry: usize) -> bool {
+        if self.bounds.is_lease_required {
+            return state.lease_named_registry_mask >> registry & 1 == 1;
         }
-        if registry == 0 || self.bounds.second != Second::Cloned {
+        if registry == 0 || self.bounds.second_registry != SecondRegistryKind::Cloned {
             return true;
         }
 
         // The registry on the cloned store must be enrolled. Ballots 1 and 2 belong to the first
         // registry, so the clone's store does not know them.
-        let has_met_clone = |node: &&Node| node.met() == 2;
+        let has_met_clone = |node: &&PackedNodeState| node.met() == 2;
         let members_met = || {
-            state.nodes[..self.bounds.members]
+            state.nodes[..self.bounds.initial_member_count]
                 .iter()
                 .filter(has_met_clone)
         };
@@ -117,15 +121,15 @@ impl Recovery {
             self.mutant,
             members_met().count(),
             has_foreign_ballot,
-            self.bounds.members,
+            self.bounds.initial_member_count,
         )
     }
 
     /// Returns every draft that a registry may make under a ballot.
-    pub(crate) fn drafts(&self, state: &State, ballot: u8) -> Vec<Drafted> {
-        let registry = self.owner(ballot);
+    pub(crate) fn drafts(&self, state: &RecoveryModelState, ballot: u8) -> Vec<Drafted> {
+        let registry = self.registry_of_ballot(ballot);
         let epoch = self.recovered_epoch(state, registry);
-        if epoch >= self.bounds.recoveries || !self.may_recover(state, registry) {
+        if epoch >= self.bounds.max_recoveries || !self.may_recover(state, registry) {
             return Vec::new();
         }
 
@@ -140,13 +144,15 @@ impl Recovery {
                 && (registry == 0 || node.promised() == ballot)
         };
         let usable_statements =
-            mask((0..self.nodes()).filter(|&index| has_usable_statement(index)));
+            mask((0..self.node_count()).filter(|&index| has_usable_statement(index)));
         if usable_statements == 0 {
             return Vec::new();
         }
 
         // Try every non-empty subset of the statements, because the others may have been lost.
-        let takes_over = registry == 1 && epoch == 0 && self.bounds.second == Second::TakeOver;
+        let takes_over = registry == 1
+            && epoch == 0
+            && self.bounds.second_registry == SecondRegistryKind::TakeOver;
         let mut drafts = Vec::new();
         for used_statements in 1..=usable_statements {
             if used_statements & !usable_statements != 0 {
@@ -171,21 +177,24 @@ impl Recovery {
     /// member in it may state: no lock, or a lock with a proof, which takes a quorum of prevotes.
     fn drafts_with_lies(
         &self,
-        state: &State,
+        state: &RecoveryModelState,
         ballot: u8,
         epoch: u8,
         used_statements: u8,
     ) -> Vec<Drafted> {
         let mut drafts = self.drafts_from_statements(state, ballot, epoch, used_statements);
 
-        let uses_liars_statement = self.bounds.liar && used_statements & 1 == 1;
+        let uses_liars_statement = self.bounds.has_byzantine_member && used_statements & 1 == 1;
         if uses_liars_statement {
-            for (round, value) in (0..).zip(state.polka[0]).filter(|(_, value)| *value > 0) {
+            for (round, value) in (0..)
+                .zip(state.polka_by_epoch_and_round[0])
+                .filter(|(_, value)| *value > 0)
+            {
                 let mut state_with_lie = state.clone();
-                state_with_lie.nodes[0].state_lock(Some(Lock {
+                state_with_lie.nodes[0].set_stated_lock(Some(Lock {
                     epoch: 0,
                     round,
-                    value,
+                    block: value,
                 }));
                 drafts.extend(self.drafts_from_statements(
                     &state_with_lie,
@@ -202,61 +211,68 @@ impl Recovery {
     /// Returns none if too few members have sealed.
     fn drafts_from_statements(
         &self,
-        state: &State,
+        state: &RecoveryModelState,
         ballot: u8,
         epoch: u8,
         used_statements: u8,
     ) -> Vec<Drafted> {
-        let n = self.bounds.members;
+        let n = self.bounds.initial_member_count;
         let has_enough_survivors = |epoch: u8| {
             let sealed = members(used_statements).filter(|&index| {
                 let has_statement = state.nodes[index].said() > epoch || self.is_liar(index);
                 self.is_member(state, index, epoch) && has_statement
             });
-            let liars = usize::from(self.bounds.liar);
+            let liars = usize::from(self.bounds.has_byzantine_member);
             rules::condition_holds(self.mutant, sealed.count(), n, liars)
         };
         let survivors = || members(used_statements).map(|index| state.nodes[index]);
         let adopted_block = |epoch: u8| {
-            let locks = survivors().filter_map(Node::stated_lock);
+            let locks = survivors().filter_map(PackedNodeState::stated_lock);
             rules::adopted(self.mutant, epoch, locks).unwrap_or(0)
         };
 
         // Start from the final blocks that the statements report at the two heights (0 for none).
-        let final_first = survivors().map(Node::said_first).max().unwrap_or(0);
-        let final_second = survivors().map(Node::said_second).max().unwrap_or(0);
+        let final_first = survivors()
+            .map(PackedNodeState::said_first)
+            .max()
+            .unwrap_or(0);
+        let final_second = survivors()
+            .map(PackedNodeState::said_second)
+            .max()
+            .unwrap_or(0);
         let mut draft = Draft {
-            number: epoch + 1,
-            succeeds: epoch,
-            first: final_first,
-            second: final_second,
-            adopted: false,
-            root: ballot,
+            new_epoch: epoch + 1,
+            previous_epoch: epoch,
+            block_at_first_height: final_first,
+            block_at_second_height: final_second,
+            is_last_block_adopted: false,
+            original_ballot: ballot,
         };
-        if self.bounds.planned {
-            draft.number = 2;
+        if self.bounds.has_planned_record {
+            draft.new_epoch = 2;
         }
 
-        let is_allowed = if self.bounds.planned && final_first == PLANNED_BLOCK {
+        let is_allowed = if self.bounds.has_planned_record && final_first == PLANNED_BLOCK {
             // The planned epoch is in force, so the draft recovers that epoch.
             if final_second == 0 {
-                draft.second = adopted_block(1);
-                draft.adopted = draft.second > 0;
+                draft.block_at_second_height = adopted_block(1);
+                draft.is_last_block_adopted = draft.block_at_second_height > 0;
             }
-            draft.succeeds = 1;
+            draft.previous_epoch = 1;
             has_enough_survivors(1)
         } else if final_first > 0 {
             has_enough_survivors(epoch)
         } else {
             // No statement reports a final block, so adopt the locked block, if there is one.
-            draft.first = adopted_block(epoch);
-            draft.adopted = draft.first > 0;
+            draft.block_at_first_height = adopted_block(epoch);
+            draft.is_last_block_adopted = draft.block_at_first_height > 0;
 
             // If that block carries the planned record, the planned epoch may already be voting,
             // and must be sealed too.
-            let adopts_planned_record = self.bounds.planned && draft.first == PLANNED_BLOCK;
+            let adopts_planned_record =
+                self.bounds.has_planned_record && draft.block_at_first_height == PLANNED_BLOCK;
             if adopts_planned_record {
-                draft.succeeds = 1;
+                draft.previous_epoch = 1;
             }
             let must_seal_planned_epoch =
                 adopts_planned_record && rules::planned_epoch_is_sealed_too(self.mutant);
@@ -266,7 +282,7 @@ impl Recovery {
             return Vec::new();
         }
 
-        self.new_sets(state, draft.succeeds, used_statements)
+        self.new_sets(state, draft.previous_epoch, used_statements)
             .into_iter()
             .map(|set| (draft, set))
             .collect()
@@ -274,15 +290,21 @@ impl Recovery {
 
     /// Returns the drafts with which a take-over continues: the draft staged under the highest
     /// ballot, or its own drafts if none was staged.
-    fn drafts_of_take_over(&self, state: &State, ballot: u8, used_statements: u8) -> Vec<Drafted> {
+    fn drafts_of_take_over(
+        &self,
+        state: &RecoveryModelState,
+        ballot: u8,
+        used_statements: u8,
+    ) -> Vec<Drafted> {
         let answered = || members(used_statements).map(|index| state.nodes[index]);
-        let knows_record = answered().any(|node| node.epoch() > u8::from(self.bounds.planned));
+        let knows_record =
+            answered().any(|node| node.epoch() > u8::from(self.bounds.has_planned_record));
         if knows_record || !self.may_take_over(state, ballot, used_statements) {
             return Vec::new();
         }
 
         let staged_ballot = answered()
-            .map(Node::staged)
+            .map(PackedNodeState::staged)
             .filter(|&staged| staged != ballot)
             .max()
             .unwrap_or(0);
@@ -291,14 +313,14 @@ impl Recovery {
         }
 
         let new_set =
-            (0..self.nodes()).filter(|&index| state.nodes[index].is_in_draft(staged_ballot));
+            (0..self.node_count()).filter(|&index| state.nodes[index].is_in_draft(staged_ballot));
         vec![(state.drafts[usize::from(staged_ballot) - 1], mask(new_set))]
     }
 
     /// Returns whether enough members of each epoch that may have a draft answered.
-    fn may_take_over(&self, state: &State, ballot: u8, used_statements: u8) -> bool {
+    fn may_take_over(&self, state: &RecoveryModelState, ballot: u8, used_statements: u8) -> bool {
         let count_members = |epoch: u8, predicate: &dyn Fn(usize) -> bool| {
-            (0..self.nodes())
+            (0..self.node_count())
                 .filter(|&index| self.is_member(state, index, epoch) && predicate(index))
                 .count()
         };
@@ -312,23 +334,23 @@ impl Recovery {
                 self.mutant,
                 count_members(epoch, &answered_this_start),
                 count_members(epoch, &answered_earlier_start),
-                self.bounds.members,
+                self.bounds.initial_member_count,
             )
         };
-        let reports_planned_block = |block_of: fn(Node) -> Value| {
-            self.bounds.planned
+        let reports_planned_block = |block_of: fn(PackedNodeState) -> Value| {
+            self.bounds.has_planned_record
                 && members(used_statements)
                     .any(|index| block_of(state.nodes[index]) == PLANNED_BLOCK)
         };
 
         // Once the block with the planned record is final, only the planned epoch counts.
-        if reports_planned_block(Node::said_first) {
+        if reports_planned_block(PackedNodeState::said_first) {
             return has_enough_answers(1);
         }
 
         // While that block is only locked, either epoch may have a draft.
         let is_in_flight =
-            reports_planned_block(|node| node.stated_lock().map_or(0, |lock| lock.value));
+            reports_planned_block(|node| node.stated_lock().map_or(0, |lock| lock.block));
         let must_ask_planned_epoch =
             is_in_flight && rules::take_over_asks_planned_epoch(self.mutant);
         has_enough_answers(0) && (!must_ask_planned_epoch || has_enough_answers(1))
@@ -336,24 +358,24 @@ impl Recovery {
 
     /// Returns the possible new sets: as large as the old one, with the survivors used and as many
     /// learners as there is room for.
-    fn new_sets(&self, state: &State, epoch: u8, used_statements: u8) -> Vec<u8> {
-        let n = self.bounds.members;
-        if !self.bounds.staging && self.bounds.rounds_after == 0 {
+    fn new_sets(&self, state: &RecoveryModelState, epoch: u8, used_statements: u8) -> Vec<u8> {
+        let n = self.bounds.initial_member_count;
+        if !self.bounds.has_separate_staging_step && self.bounds.rounds_in_epoch_1 == 0 {
             // The new set does not matter in a world where it neither stages nor votes.
             return vec![0];
         }
 
         let is_member = |index: &usize| self.is_member(state, *index, epoch);
-        let survivors = used_statements & mask((0..self.nodes()).filter(is_member));
-        let non_members = mask((0..self.nodes()).filter(|index| !is_member(index)));
+        let survivors = used_statements & mask((0..self.node_count()).filter(is_member));
+        let non_members = mask((0..self.node_count()).filter(|index| !is_member(index)));
 
         // The new set may also include other old members: those that sealed but whose statement was
         // not used, or, under the mutant `IdleMembersCount`, those that never sealed.
-        let optional_members = mask((0..self.nodes()).filter(|&index| {
+        let optional_members = mask((0..self.node_count()).filter(|&index| {
             let is_sealed = state.nodes[index].sealed() > epoch;
             let is_eligible = match self.mutant {
                 Mutant::IdleMembersCount => !is_sealed,
-                _ => is_sealed && self.bounds.unheard_members,
+                _ => is_sealed && self.bounds.may_seat_unheard_members,
             };
             is_member(&index) && survivors >> index & 1 == 0 && is_eligible
         }));

@@ -13,7 +13,7 @@
 //! may be lost with the restore.
 //!
 //! Not modelled: what happens within a ballot, take-overs, and validators that meet a start one by
-//! one (see [`Recovery`](crate::Recovery)); the periodic write, which only makes more restores
+//! one (see [`RecoveryModel`](crate::RecoveryModel)); the periodic write, which only makes more restores
 //! noticeable. An etcd without a quorum appears as a period in which no replica takes a step.
 
 use axolotl_registry_core::kernel::failover::{
@@ -34,7 +34,7 @@ const INITIAL_REVISION: Revision = 5;
 
 /// Which raw restores of etcd happen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Restores {
+pub enum EtcdRestoreScenario {
     /// etcd is never restored.
     Never,
     /// Only restores that the witnesses can notice. A replica that trusts the lease is fooled if
@@ -48,12 +48,12 @@ pub enum Restores {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 struct StoreTables {
     has_lease: bool,
-    starts: u8,
+    registry_start_mask: u8,
     /// Starts that opened a ballot.
-    starts_with_ballot: u8,
+    starts_with_ballot_mask: u8,
     is_record_signed: bool,
     /// The store is marked as restored, and waits for an operator.
-    is_suspended: bool,
+    is_suspended_after_restore: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -68,13 +68,13 @@ struct Etcd {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct ActiveReplica {
     term: ReplicaLeadershipPeriod,
-    start: u8,
+    registry_start: u8,
     /// The store as this term has loaded and written it.
     tables: StoreTables,
     /// Whether both sides have met this start, and had answered no ballot that its store lacks.
-    is_enrolled: bool,
+    is_met_by_both_sides: bool,
     /// Whether a side has sealed and staged under this start's ballot.
-    is_acknowledged: bool,
+    is_draft_acknowledged: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -89,8 +89,8 @@ struct Replica {
 
 /// The promises of two validators.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-struct Side {
-    last_met_start: u8,
+struct ValidatorPairPromises {
+    last_met_registry_start: u8,
     promised_ballot: Option<u8>,
 }
 
@@ -98,10 +98,10 @@ struct Side {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct FailoverState {
     etcd: Etcd,
-    snapshot: Option<Etcd>,
+    etcd_snapshot: Option<Etcd>,
     replicas: [Replica; 2],
-    sides: [Side; 2],
-    start_count: u8,
+    validator_pairs: [ValidatorPairPromises; 2],
+    registry_start_count: u8,
     signed_record_count: u8,
     has_successor_recovered: bool,
     may_snapshot: bool,
@@ -135,12 +135,12 @@ pub enum FailoverEvent {
 
 /// The model: one world, and the broken rule.
 #[derive(Clone, Copy, Debug)]
-pub struct Failover {
+pub struct FailoverModel {
     /// Maximum number of terms in a history. Revisions can repeat in a harmful way from the fourth
     /// on.
-    pub terms: u8,
+    pub max_terms: u8,
     /// Which raw restores happen.
-    pub restores: Restores,
+    pub restore_scenario: EtcdRestoreScenario,
     /// The broken rule.
     pub mutant: Mutant,
 }
@@ -153,15 +153,17 @@ fn contains_start(mask: u8, start: u8) -> bool {
 impl ActiveReplica {
     /// Introduces this start to a side. Fails if the side refuses, or has answered a ballot that
     /// this store lacks.
-    fn meet(&self, side: &mut Side) -> Option<()> {
-        let is_known = |ballot| contains_start(self.tables.starts_with_ballot, ballot);
-        let may_meet = contains_start(self.tables.starts, side.last_met_start)
-            && side.promised_ballot.is_none_or(is_known);
+    fn meet(&self, side: &mut ValidatorPairPromises) -> Option<()> {
+        let is_known = |ballot| contains_start(self.tables.starts_with_ballot_mask, ballot);
+        let may_meet = contains_start(
+            self.tables.registry_start_mask,
+            side.last_met_registry_start,
+        ) && side.promised_ballot.is_none_or(is_known);
         if !may_meet {
             return None;
         }
 
-        side.last_met_start = self.start;
+        side.last_met_registry_start = self.registry_start;
         Some(())
     }
 
@@ -170,13 +172,16 @@ impl ActiveReplica {
     fn may_open(&self) -> bool {
         let tables = self.tables;
         let is_store_trusted =
-            tables.has_lease || self.is_enrolled || tables.starts_with_ballot != 0;
-        let has_own_ballot = contains_start(tables.starts_with_ballot, self.start);
-        is_store_trusted && !tables.is_record_signed && !tables.is_suspended && !has_own_ballot
+            tables.has_lease || self.is_met_by_both_sides || tables.starts_with_ballot_mask != 0;
+        let has_own_ballot = contains_start(tables.starts_with_ballot_mask, self.registry_start);
+        is_store_trusted
+            && !tables.is_record_signed
+            && !tables.is_suspended_after_restore
+            && !has_own_ballot
     }
 }
 
-impl Failover {
+impl FailoverModel {
     /// Returns whether etcd would accept a write of this term.
     fn guards_hold(self, etcd: &Etcd, term: &ReplicaLeadershipPeriod) -> bool {
         let holds = |guard: EtcdWriteGuard| match guard {
@@ -218,21 +223,23 @@ impl Failover {
     fn campaign(self, state: &mut FailoverState, replica: usize) -> Option<()> {
         let etcd = &mut state.etcd;
         let replica = &mut state.replicas[replica];
-        if state.start_count >= self.terms || !self.observe(replica, etcd.last_write_revision) {
+        if state.registry_start_count >= self.max_terms
+            || !self.observe(replica, etcd.last_write_revision)
+        {
             return None;
         }
 
-        let start = state.start_count;
-        state.start_count += 1;
+        let start = state.registry_start_count;
+        state.registry_start_count += 1;
 
         // If the witness cannot vouch for the store, the store may be a restored snapshot. The
         // replica then drops the lease, and leaves an open recovery to an operator.
         if !replica.witness.trusts_lease() && self.mutant != Mutant::UnwitnessedLeaseTrusted {
             etcd.tables.has_lease = false;
-            etcd.tables.is_suspended |= etcd.tables.starts_with_ballot != 0
+            etcd.tables.is_suspended_after_restore |= etcd.tables.starts_with_ballot_mask != 0
                 && self.mutant != Mutant::UnwitnessedRecoveryResumed;
         }
-        etcd.tables.starts |= 1 << start;
+        etcd.tables.registry_start_mask |= 1 << start;
 
         // The old leader key expires, the new key is created, and the start is written. Each of
         // these takes one revision.
@@ -246,10 +253,10 @@ impl Failover {
 
         replica.active = Some(ActiveReplica {
             term,
-            start,
+            registry_start: start,
             tables: etcd.tables,
-            is_enrolled: false,
-            is_acknowledged: false,
+            is_met_by_both_sides: false,
+            is_draft_acknowledged: false,
         });
         self.observe(replica, term.last_write_revision);
         Some(())
@@ -270,14 +277,14 @@ impl Failover {
 
     /// Replaces etcd's contents with the snapshot, if this world allows that restore.
     fn restore(self, state: &mut FailoverState) -> Option<()> {
-        let snapshot = state.snapshot.take()?;
+        let snapshot = state.etcd_snapshot.take()?;
         let is_fooled = |replica: &Replica| {
             replica.witness.trusts_lease()
                 && (replica.last_seen_revision..=replica.last_seen_revision + 1)
                     .contains(&snapshot.last_write_revision)
         };
         let is_noticeable = !state.replicas.iter().any(is_fooled);
-        if !is_noticeable && self.restores != Restores::Any {
+        if !is_noticeable && self.restore_scenario != EtcdRestoreScenario::Any {
             return None;
         }
 
@@ -289,7 +296,7 @@ impl Failover {
     }
 }
 
-impl Model for Failover {
+impl Model for FailoverModel {
     type State = FailoverState;
     type Action = FailoverEvent;
 
@@ -305,7 +312,7 @@ impl Model for Failover {
         };
         let tables = StoreTables {
             has_lease: true,
-            starts: 1,
+            registry_start_mask: 1,
             ..StoreTables::default()
         };
         let term = ReplicaLeadershipPeriod {
@@ -316,10 +323,10 @@ impl Model for Failover {
         let up_to_date = having_seen(&[1, INITIAL_REVISION]);
         let active = Some(ActiveReplica {
             term,
-            start: 0,
+            registry_start: 0,
             tables,
-            is_enrolled: true,
-            is_acknowledged: false,
+            is_met_by_both_sides: true,
+            is_draft_acknowledged: false,
         });
 
         let state = |standby| FailoverState {
@@ -328,7 +335,7 @@ impl Model for Failover {
                 last_write_revision: INITIAL_REVISION,
                 tables,
             },
-            snapshot: None,
+            etcd_snapshot: None,
             replicas: [
                 Replica {
                     active,
@@ -336,11 +343,11 @@ impl Model for Failover {
                 },
                 standby,
             ],
-            sides: Default::default(),
-            start_count: 1,
+            validator_pairs: Default::default(),
+            registry_start_count: 1,
             signed_record_count: 0,
             has_successor_recovered: false,
-            may_snapshot: self.restores != Restores::Never,
+            may_snapshot: self.restore_scenario != EtcdRestoreScenario::Never,
         };
         [up_to_date, having_seen(&[1, 2])].map(state).into()
     }
@@ -348,7 +355,7 @@ impl Model for Failover {
     fn actions(&self, state: &FailoverState, events: &mut Vec<FailoverEvent>) {
         use FailoverEvent as Event;
         events.extend(state.may_snapshot.then_some(Event::Snapshot));
-        if state.snapshot.is_some() {
+        if state.etcd_snapshot.is_some() {
             events.extend([None, Some(0), Some(1)].map(Event::Restore));
         }
 
@@ -357,16 +364,16 @@ impl Model for Failover {
             let Some(active) = replica_state.active else {
                 continue;
             };
-            if active.is_acknowledged {
+            if active.is_draft_acknowledged {
                 events.extend([true, false].map(|is_confirmed| Event::Sign {
                     replica,
                     is_confirmed,
                 }));
-            } else if contains_start(active.tables.starts_with_ballot, active.start) {
+            } else if contains_start(active.tables.starts_with_ballot_mask, active.registry_start) {
                 events.push(Event::Stage(replica, 0));
                 // The sides are interchangeable: A and B are the first to seal.
                 events.extend(
-                    state.sides[0]
+                    state.validator_pairs[0]
                         .promised_ballot
                         .map(|_| Event::Stage(replica, 1)),
                 );
@@ -392,24 +399,24 @@ impl Model for Failover {
             FailoverEvent::Campaign(replica) => self.campaign(&mut state, replica)?,
             FailoverEvent::Enrol(replica) => {
                 let active = state.replicas[replica].active.as_mut()?;
-                for side in &mut state.sides {
+                for side in &mut state.validator_pairs {
                     active.meet(side)?;
                 }
-                active.is_enrolled = true;
+                active.is_met_by_both_sides = true;
             }
             FailoverEvent::Open(replica) => {
                 let replica_state = &mut state.replicas[replica];
                 let active = replica_state.active.as_mut()?;
-                active.tables.starts_with_ballot |= 1 << active.start;
+                active.tables.starts_with_ballot_mask |= 1 << active.registry_start;
                 active.tables.has_lease = true;
                 self.commit(&mut state.etcd, active)?;
                 self.observe(replica_state, state.etcd.last_write_revision);
             }
             FailoverEvent::Stage(replica, side) => {
                 let active = state.replicas[replica].active.as_mut()?;
-                active.meet(&mut state.sides[side])?;
-                state.sides[side].promised_ballot = Some(active.start);
-                active.is_acknowledged = true;
+                active.meet(&mut state.validator_pairs[side])?;
+                state.validator_pairs[side].promised_ballot = Some(active.registry_start);
+                active.is_draft_acknowledged = true;
             }
             FailoverEvent::Sign {
                 replica,
@@ -421,14 +428,14 @@ impl Model for Failover {
                 self.commit(&mut state.etcd, &mut active)?;
 
                 state.signed_record_count += 1;
-                state.has_successor_recovered |=
-                    !active.is_enrolled && active.tables.starts_with_ballot == 1 << active.start;
+                state.has_successor_recovered |= !active.is_met_by_both_sides
+                    && active.tables.starts_with_ballot_mask == 1 << active.registry_start;
                 if is_confirmed {
                     self.observe(replica_state, state.etcd.last_write_revision);
                 }
             }
             FailoverEvent::Snapshot => {
-                state.snapshot = Some(last.etcd);
+                state.etcd_snapshot = Some(last.etcd);
                 state.may_snapshot = false;
             }
             FailoverEvent::Restore(replica_without_witness) => {

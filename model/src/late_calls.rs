@@ -31,7 +31,7 @@ pub const GENERATIONS: u8 = 3;
 
 /// A call to the runtime.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Call {
+pub enum LateRuntimeCall {
     /// Start the node with this generation, unless it runs.
     Spawn(u8),
     /// Stop the node, as for an upgrade or a shutdown.
@@ -44,7 +44,7 @@ pub enum Call {
 
 /// What the store says about the node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-enum StoredStatus {
+enum StoredNodeStatus {
     #[default]
     Spare,
     Seated,
@@ -57,7 +57,7 @@ enum StoredStatus {
 /// A state of the world.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct LateCallsState {
-    stored_status: StoredStatus,
+    stored_status: StoredNodeStatus,
     /// Generation of the last start that was ordered.
     ordered_generation: u8,
     /// Generation of the instance that the store records.
@@ -67,10 +67,10 @@ pub struct LateCallsState {
     is_stop_ordered: bool,
     /// Generation of the instance that runs.
     running_generation: Option<u8>,
-    has_data: bool,
+    node_has_data: bool,
     has_failed_over: bool,
     /// The call of the paused registry.
-    paused_call: Option<Call>,
+    paused_registry_call: Option<LateRuntimeCall>,
     is_validator_removed: bool,
     is_stop_mistaken_for_manual: bool,
 }
@@ -79,9 +79,9 @@ pub struct LateCallsState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LateCallsEvent {
     /// The active registry stores an intent, makes the call, and stores the result.
-    Complete(Call),
+    Complete(LateRuntimeCall),
     /// The active registry stores an intent and is paused; a successor starts.
-    Pause(Call),
+    Pause(LateRuntimeCall),
     /// The paused registry makes its call.
     Wake,
     /// A record gives the node a seat.
@@ -94,29 +94,32 @@ pub enum LateCallsEvent {
 
 /// The model, with the broken rule.
 #[derive(Clone, Copy, Debug)]
-pub struct LateCalls(pub Mutant);
+pub struct LateCallsModel(pub Mutant);
 
-impl LateCalls {
+impl LateCallsModel {
     /// Stores the intent behind a call, if the registry may make it.
-    fn order(self, state: &mut LateCallsState, call: Call) -> Option<()> {
+    fn order(self, state: &mut LateCallsState, call: LateRuntimeCall) -> Option<()> {
         match (call, state.stored_status) {
-            (Call::Spawn(generation), StoredStatus::Spare | StoredStatus::Seated)
-                if state.running_generation.is_none() && generation <= GENERATIONS =>
-            {
+            (
+                LateRuntimeCall::Spawn(generation),
+                StoredNodeStatus::Spare | StoredNodeStatus::Seated,
+            ) if state.running_generation.is_none() && generation <= GENERATIONS => {
                 state.ordered_generation = generation;
             }
-            (Call::Stop, StoredStatus::Spare | StoredStatus::Seated)
+            (LateRuntimeCall::Stop, StoredNodeStatus::Spare | StoredNodeStatus::Seated)
                 if state.running_generation.is_some() =>
             {
                 state.is_stop_ordered = true;
             }
-            (Call::Remove, StoredStatus::Spare | StoredStatus::Removing) => {
-                state.stored_status = StoredStatus::Removing;
+            (LateRuntimeCall::Remove, StoredNodeStatus::Spare | StoredNodeStatus::Removing) => {
+                state.stored_status = StoredNodeStatus::Removing;
             }
-            (Call::Remove, StoredStatus::Seated) if self.0 == Mutant::SeatedNodeRemoved => {}
-            (Call::Erase, StoredStatus::Kept) if self.0 == Mutant::ErasureNotStored => {}
-            (Call::Erase, StoredStatus::Kept | StoredStatus::Erasing) => {
-                state.stored_status = StoredStatus::Erasing;
+            (LateRuntimeCall::Remove, StoredNodeStatus::Seated)
+                if self.0 == Mutant::SeatedNodeRemoved => {}
+            (LateRuntimeCall::Erase, StoredNodeStatus::Kept)
+                if self.0 == Mutant::ErasureNotStored => {}
+            (LateRuntimeCall::Erase, StoredNodeStatus::Kept | StoredNodeStatus::Erasing) => {
+                state.stored_status = StoredNodeStatus::Erasing;
             }
             _ => return None,
         }
@@ -124,36 +127,40 @@ impl LateCalls {
     }
 
     /// Makes a call. The runtime erases no data of a node that runs.
-    fn perform(self, state: &mut LateCallsState, call: Call) {
+    fn perform(self, state: &mut LateCallsState, call: LateRuntimeCall) {
         match call {
-            Call::Spawn(generation) => {
+            LateRuntimeCall::Spawn(generation) => {
                 state.running_generation.get_or_insert(generation);
-                state.has_data = true;
+                state.node_has_data = true;
             }
-            Call::Stop => state.running_generation = None,
-            Call::Remove => {
-                state.is_validator_removed |= state.stored_status == StoredStatus::Seated;
+            LateRuntimeCall::Stop => state.running_generation = None,
+            LateRuntimeCall::Remove => {
+                state.is_validator_removed |= state.stored_status == StoredNodeStatus::Seated;
                 state.running_generation = None;
             }
-            Call::Erase => state.has_data &= state.running_generation.is_some(),
+            LateRuntimeCall::Erase => state.node_has_data &= state.running_generation.is_some(),
         }
     }
 
     /// Stores the intent behind a call, makes the call, and stores its result.
-    fn complete(self, state: &mut LateCallsState, call: Call) -> Option<()> {
+    fn complete(self, state: &mut LateCallsState, call: LateRuntimeCall) -> Option<()> {
         let was_stop_ordered = state.is_stop_ordered;
         self.order(state, call)?;
         self.perform(state, call);
 
         match call {
-            Call::Spawn(generation) => {
+            LateRuntimeCall::Spawn(generation) => {
                 state.recorded_generation = generation;
                 state.highest_recorded_generation = generation;
             }
-            Call::Stop => state.is_stop_ordered = was_stop_ordered,
-            Call::Remove if state.has_data => state.stored_status = StoredStatus::Kept,
-            Call::Erase if state.has_data => return None,
-            Call::Remove | Call::Erase => state.stored_status = StoredStatus::Forgotten,
+            LateRuntimeCall::Stop => state.is_stop_ordered = was_stop_ordered,
+            LateRuntimeCall::Remove if state.node_has_data => {
+                state.stored_status = StoredNodeStatus::Kept
+            }
+            LateRuntimeCall::Erase if state.node_has_data => return None,
+            LateRuntimeCall::Remove | LateRuntimeCall::Erase => {
+                state.stored_status = StoredNodeStatus::Forgotten
+            }
         }
         Some(())
     }
@@ -163,7 +170,7 @@ impl LateCalls {
     fn list(self, state: &mut LateCallsState) -> Option<()> {
         let generation = state.running_generation?;
         match state.stored_status {
-            StoredStatus::Spare | StoredStatus::Seated
+            StoredNodeStatus::Spare | StoredNodeStatus::Seated
                 if generation >= state.recorded_generation
                     || self.0 == Mutant::StaleInstanceAdopted =>
             {
@@ -171,8 +178,8 @@ impl LateCalls {
                 state.highest_recorded_generation =
                     generation.max(state.highest_recorded_generation);
             }
-            StoredStatus::Forgotten if self.0 != Mutant::StrayDataLeft => {
-                state.stored_status = StoredStatus::Removing;
+            StoredNodeStatus::Forgotten if self.0 != Mutant::StrayDataLeft => {
+                state.stored_status = StoredNodeStatus::Removing;
             }
             _ => state.running_generation = None,
         }
@@ -180,7 +187,7 @@ impl LateCalls {
     }
 }
 
-impl Model for LateCalls {
+impl Model for LateCallsModel {
     type State = LateCallsState;
     type Action = LateCallsEvent;
 
@@ -191,8 +198,13 @@ impl Model for LateCalls {
     fn actions(&self, state: &LateCallsState, events: &mut Vec<LateCallsEvent>) {
         use LateCallsEvent as Event;
         events.extend([Event::Wake, Event::Seat, Event::Crash, Event::List]);
-        let spawn = Call::Spawn(state.ordered_generation + 1);
-        for call in [spawn, Call::Stop, Call::Remove, Call::Erase] {
+        let spawn = LateRuntimeCall::Spawn(state.ordered_generation + 1);
+        for call in [
+            spawn,
+            LateRuntimeCall::Stop,
+            LateRuntimeCall::Remove,
+            LateRuntimeCall::Erase,
+        ] {
             events.push(Event::Complete(call));
             events.extend((!state.has_failed_over).then_some(Event::Pause(call)));
         }
@@ -204,33 +216,38 @@ impl Model for LateCalls {
             LateCallsEvent::Complete(call) => self.complete(&mut state, call)?,
             LateCallsEvent::Pause(call) => {
                 self.order(&mut state, call)?;
-                state.paused_call = Some(call);
+                state.paused_registry_call = Some(call);
                 state.has_failed_over = true;
 
-                if state.stored_status == StoredStatus::Removing && self.0 == Mutant::RemovalRevoked
+                if state.stored_status == StoredNodeStatus::Removing
+                    && self.0 == Mutant::RemovalRevoked
                 {
-                    state.stored_status = StoredStatus::Spare;
+                    state.stored_status = StoredNodeStatus::Spare;
                 }
             }
             LateCallsEvent::Wake => {
-                let call = state.paused_call.take()?;
+                let call = state.paused_registry_call.take()?;
                 self.perform(&mut state, call);
 
                 // The successor can attribute a late stop to its predecessor only by the stored
                 // intent.
                 let is_explained = state.is_stop_ordered && self.0 != Mutant::LateStopObeyed;
-                state.is_stop_mistaken_for_manual |=
-                    call == Call::Stop && last.running_generation.is_some() && !is_explained;
+                state.is_stop_mistaken_for_manual |= call == LateRuntimeCall::Stop
+                    && last.running_generation.is_some()
+                    && !is_explained;
             }
             LateCallsEvent::Seat => {
-                if state.stored_status != StoredStatus::Spare || state.running_generation.is_none()
+                if state.stored_status != StoredNodeStatus::Spare
+                    || state.running_generation.is_none()
                 {
                     return None;
                 }
-                state.stored_status = StoredStatus::Seated;
+                state.stored_status = StoredNodeStatus::Seated;
             }
             // Excluded: the registry never sees a forgotten node that crashes before it is listed.
-            LateCallsEvent::Crash if state.stored_status == StoredStatus::Forgotten => return None,
+            LateCallsEvent::Crash if state.stored_status == StoredNodeStatus::Forgotten => {
+                return None;
+            }
             LateCallsEvent::Crash => {
                 state.running_generation.take()?;
             }
@@ -243,7 +260,7 @@ impl Model for LateCalls {
         vec![
             Property::<Self>::always(VALIDATOR_IS_KEPT, |_, state| !state.is_validator_removed),
             Property::<Self>::always(KEPT_DATA_EXISTS, |_, state| {
-                state.stored_status != StoredStatus::Kept || state.has_data
+                state.stored_status != StoredNodeStatus::Kept || state.node_has_data
             }),
             Property::<Self>::always(NODE_IS_RESTARTED, |_, state| {
                 !state.is_stop_mistaken_for_manual
@@ -252,13 +269,13 @@ impl Model for LateCalls {
                 state.recorded_generation == state.highest_recorded_generation
             }),
             Property::<Self>::always(NOTHING_IS_LEFT, |_, state| {
-                state.stored_status != StoredStatus::Forgotten
+                state.stored_status != StoredNodeStatus::Forgotten
                     || state.running_generation.is_some()
-                    || !state.has_data
+                    || !state.node_has_data
             }),
             Property::<Self>::sometimes(CALL_COMES_LAST, |_, state| {
-                state.stored_status == StoredStatus::Forgotten
-                    && state.paused_call.is_some()
+                state.stored_status == StoredNodeStatus::Forgotten
+                    && state.paused_registry_call.is_some()
                     && state.recorded_generation > 0
             }),
         ]

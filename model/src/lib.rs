@@ -170,5 +170,5 @@ mod steps;
 pub mod theft;
 pub mod veto;
 
-pub use drafts::Recovery;
-pub use steps::Step;
+pub use drafts::RecoveryModel;
+pub use steps::RecoveryModelStep;

@@ -8,7 +8,7 @@
 //! product's 2^20.
 //!
 //! Not modelled: what a recovery does once its ballot is accepted (see
-//! [`Recovery`](crate::Recovery)), and the numbers of directives.
+//! [`RecoveryModel`](crate::RecoveryModel)), and the numbers of directives.
 
 use stateright::{Model, Property};
 
@@ -27,19 +27,19 @@ const COUNTERS_PER_GENERATION: u8 = 2;
 /// The greatest possible start counter.
 const MAX_COUNTER: u8 = 4 * COUNTERS_PER_GENERATION;
 /// The start of the rightful registry.
-const RIGHTFUL_START: Start = Start {
+const RIGHTFUL_START: LockoutRegistryStart = LockoutRegistryStart {
     counter: 1,
-    sender: Sender::Registry,
+    party: RegistryParty::Registry,
 };
 /// The first start of the successor: its counter is above all those of generation 0.
-const SUCCESSOR_START: Start = Start {
+const SUCCESSOR_START: LockoutRegistryStart = LockoutRegistryStart {
     counter: COUNTERS_PER_GENERATION + 1,
-    sender: Sender::Successor,
+    party: RegistryParty::Successor,
 };
 
 /// The party that a start belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Sender {
+pub enum RegistryParty {
     /// The registry whose key was stolen.
     Registry,
     /// The thief.
@@ -50,23 +50,23 @@ pub enum Sender {
 
 /// A start of a registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Start {
+pub struct LockoutRegistryStart {
     /// The number that orders this start among the others.
     pub counter: u8,
     /// The party that the start belongs to.
-    pub sender: Sender,
+    pub party: RegistryParty,
 }
 
 /// What a node keeps on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct NodePromises {
     /// The last start that the node has met.
-    pub last_met_start: Start,
+    pub last_met_registry_start: LockoutRegistryStart,
     /// Whether the node has seen the successor's appointment.
     pub knows_successor: bool,
     /// The highest counter of a start whose highest ballot the node has promised, or 0. The node
     /// answers only ballots of starts with a higher counter.
-    pub promised_counter: u8,
+    pub highest_promised_start_counter: u8,
 }
 
 /// A state of the world.
@@ -84,7 +84,7 @@ pub struct LockoutState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LockoutEvent {
     /// A start introduces itself to a node.
-    Meet(usize, Start),
+    Meet(usize, LockoutRegistryStart),
     /// The thief tells a node to seal, under the highest ballot of the start that the node has met.
     Seal(usize),
     /// The quorum is lost.
@@ -93,19 +93,24 @@ pub enum LockoutEvent {
 
 /// The model, with the broken rule.
 #[derive(Clone, Copy, Debug)]
-pub struct Lockout(pub Mutant);
+pub struct LockoutModel(pub Mutant);
 
-impl Lockout {
+impl LockoutModel {
     /// Returns the node after it has met a start, unless it refuses.
-    fn meet(self, node: NodePromises, start: Start, thief_has_store: bool) -> Option<NodePromises> {
-        let is_successor = start.sender == Sender::Successor;
-        let is_known = start.sender == node.last_met_start.sender
-            || (start.sender == Sender::Thief && thief_has_store);
+    fn meet(
+        self,
+        node: NodePromises,
+        start: LockoutRegistryStart,
+        thief_has_store: bool,
+    ) -> Option<NodePromises> {
+        let is_successor = start.party == RegistryParty::Successor;
+        let is_known = start.party == node.last_met_registry_start.party
+            || (start.party == RegistryParty::Thief && thief_has_store);
         let is_newly_appointed = is_successor && !node.knows_successor;
 
         // The rightful registry never takes over, because it must be obeyed without an operator's
         // help.
-        let takes_over = start.sender != Sender::Registry
+        let takes_over = start.party != RegistryParty::Registry
             && rules::take_over_is_accepted(self.0, is_newly_appointed);
 
         let generation_floor = COUNTERS_PER_GENERATION * u8::from(is_successor);
@@ -113,34 +118,35 @@ impl Lockout {
             self.0,
             start.counter,
             generation_floor + COUNTERS_PER_GENERATION,
-            node.last_met_start.counter + COUNTERS_PER_GENERATION,
+            node.last_met_registry_start.counter + COUNTERS_PER_GENERATION,
         );
 
         let is_replaced = node.knows_successor && !is_successor;
         let accepts =
             rules::obeys(self.0, is_replaced) && (is_known || takes_over) && is_counter_in_bounds;
         accepts.then_some(NodePromises {
-            last_met_start: start,
+            last_met_registry_start: start,
             knows_successor: node.knows_successor || is_successor,
             ..node
         })
     }
 
     /// Returns whether a node would meet a rightful start and answer its ballots.
-    fn obeys(self, node: NodePromises, start: Start) -> bool {
-        self.meet(node, start, false).is_some() && node.promised_counter < start.counter
+    fn obeys(self, node: NodePromises, start: LockoutRegistryStart) -> bool {
+        self.meet(node, start, false).is_some()
+            && node.highest_promised_start_counter < start.counter
     }
 }
 
-impl Model for Lockout {
+impl Model for LockoutModel {
     type State = LockoutState;
     type Action = LockoutEvent;
 
     fn init_states(&self) -> Vec<LockoutState> {
         let node = NodePromises {
-            last_met_start: RIGHTFUL_START,
+            last_met_registry_start: RIGHTFUL_START,
             knows_successor: false,
-            promised_counter: 0,
+            highest_promised_start_counter: 0,
         };
         let state = |thief_has_store| LockoutState {
             nodes: [node; 2],
@@ -153,9 +159,12 @@ impl Model for Lockout {
     fn actions(&self, state: &LockoutState, events: &mut Vec<LockoutEvent>) {
         events.push(LockoutEvent::LoseQuorum);
         for node in 0..state.nodes.len() {
-            let sender = Sender::Thief;
+            let sender = RegistryParty::Thief;
             let starts = (1..=MAX_COUNTER)
-                .map(|counter| Start { counter, sender })
+                .map(|counter| LockoutRegistryStart {
+                    counter,
+                    party: sender,
+                })
                 .chain([SUCCESSOR_START]);
             events.extend(starts.map(|start| LockoutEvent::Meet(node, start)));
             events.push(LockoutEvent::Seal(node));
@@ -173,7 +182,9 @@ impl Model for Lockout {
                 if rules::obeys(self.0, node.knows_successor)
                     && rules::promises(self.0, last.is_chain_alive)
                 {
-                    node.promised_counter = node.promised_counter.max(node.last_met_start.counter);
+                    node.highest_promised_start_counter = node
+                        .highest_promised_start_counter
+                        .max(node.last_met_registry_start.counter);
                 }
             }
             LockoutEvent::LoseQuorum => state.is_chain_alive = false,
@@ -191,7 +202,7 @@ impl Model for Lockout {
             }),
             Property::<Self>::always(SUCCESSOR_IS_OBEYED, |model, state| {
                 (1..=MAX_COUNTER)
-                    .map(|counter| Start {
+                    .map(|counter| LockoutRegistryStart {
                         counter,
                         ..SUCCESSOR_START
                     })
@@ -201,7 +212,7 @@ impl Model for Lockout {
                 state
                     .nodes
                     .iter()
-                    .any(|node| node.promised_counter > RIGHTFUL_START.counter)
+                    .any(|node| node.highest_promised_start_counter > RIGHTFUL_START.counter)
             }),
         ]
     }

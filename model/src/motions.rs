@@ -30,7 +30,7 @@ const MAX_MOTIONS: usize = 2;
 
 /// A record that has taken force.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Record {
+pub enum MotionsRecord {
     /// A swap, a revocation, or a recovery without data loss.
     Swap,
     /// A withdrawal.
@@ -43,7 +43,7 @@ pub enum Record {
 
 /// What the registry adds to the record of a motion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ExtraChange {
+pub enum RegistryAddedChange {
     /// The record vacates or swaps another seat.
     Seat,
     /// The record bars another key.
@@ -52,7 +52,7 @@ pub enum ExtraChange {
 
 /// One event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Event {
+pub enum MotionsEvent {
     /// The owners approve a new motion.
     Approve,
     /// A validator is swapped.
@@ -64,14 +64,14 @@ pub enum Event {
     /// The chain is restarted, and keeps this many records.
     Restart(usize),
     /// The registry offers the motion with this index.
-    Offer(usize, Option<ExtraChange>),
+    Offer(usize, Option<RegistryAddedChange>),
 }
 
 /// The name of a governance, as a motion signs it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum GovernanceName {
     /// The hash of a record, which commits to all records before it.
-    Hash(Vec<Record>),
+    Hash(Vec<MotionsRecord>),
     /// The number of governances so far.
     Counter(usize),
 }
@@ -90,7 +90,7 @@ pub struct ApprovedMotion {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct MotionsState {
     /// The records of the present timeline.
-    records: Vec<Record>,
+    records: Vec<MotionsRecord>,
     motions: Vec<ApprovedMotion>,
     has_restarted: bool,
     /// The property that a carried motion has broken.
@@ -99,19 +99,19 @@ pub struct MotionsState {
 
 /// The model, and the broken rule.
 #[derive(Clone, Copy, Debug)]
-pub struct Motions {
+pub struct MotionsModel {
     /// The broken rule.
     pub mutant: Mutant,
 }
 
-impl Motions {
+impl MotionsModel {
     /// Returns the name of the governance that is in force after these records.
-    fn governance(self, records: &[Record]) -> GovernanceName {
-        let starts_governance = |record: &Record| match record {
-            Record::Swap => false,
-            Record::Withdrawal => self.mutant != Mutant::WithdrawalKeepsGovernance,
-            Record::Restart => self.mutant != Mutant::RestartKeepsGovernance,
-            Record::Motion(_) => self.mutant != Mutant::MotionKeepsGovernance,
+    fn governance(self, records: &[MotionsRecord]) -> GovernanceName {
+        let starts_governance = |record: &MotionsRecord| match record {
+            MotionsRecord::Swap => false,
+            MotionsRecord::Withdrawal => self.mutant != Mutant::WithdrawalKeepsGovernance,
+            MotionsRecord::Restart => self.mutant != Mutant::RestartKeepsGovernance,
+            MotionsRecord::Motion(_) => self.mutant != Mutant::MotionKeepsGovernance,
         };
 
         if self.mutant == Mutant::GovernanceCounted {
@@ -135,12 +135,12 @@ impl Motions {
         self,
         state: &MotionsState,
         motion: &ApprovedMotion,
-        extra: Option<ExtraChange>,
+        extra: Option<RegistryAddedChange>,
     ) -> bool {
         let allows_extra = match extra {
             None => true,
-            Some(ExtraChange::Seat) => self.mutant == Mutant::MotionMovesSeats,
-            Some(ExtraChange::Bar) => self.mutant == Mutant::MotionBarsAnybody,
+            Some(RegistryAddedChange::Seat) => self.mutant == Mutant::MotionMovesSeats,
+            Some(RegistryAddedChange::Bar) => self.mutant == Mutant::MotionBarsAnybody,
         };
         let is_in_time = !motion.has_expired || self.mutant == Mutant::MotionNeverExpires;
         motion.approved_for_governance == self.governance(&state.records)
@@ -149,63 +149,68 @@ impl Motions {
     }
 }
 
-impl Model for Motions {
+impl Model for MotionsModel {
     type State = MotionsState;
-    type Action = Event;
+    type Action = MotionsEvent;
 
     fn init_states(&self) -> Vec<MotionsState> {
         vec![MotionsState::default()]
     }
 
-    fn actions(&self, state: &MotionsState, events: &mut Vec<Event>) {
+    fn actions(&self, state: &MotionsState, events: &mut Vec<MotionsEvent>) {
         if state.violated_property.is_some() {
             return;
         }
 
-        events.push(Event::Expire);
+        events.push(MotionsEvent::Expire);
         if state.motions.len() < MAX_MOTIONS {
-            events.push(Event::Approve);
+            events.push(MotionsEvent::Approve);
         }
         if !state.has_restarted {
-            events.extend((0..=state.records.len().min(MAX_RECORDS - 1)).map(Event::Restart));
+            events
+                .extend((0..=state.records.len().min(MAX_RECORDS - 1)).map(MotionsEvent::Restart));
         }
 
         if state.records.len() < MAX_RECORDS {
-            events.extend([Event::Swap, Event::Withdraw]);
+            events.extend([MotionsEvent::Swap, MotionsEvent::Withdraw]);
             for index in 0..state.motions.len() {
-                let extras = [None, Some(ExtraChange::Seat), Some(ExtraChange::Bar)];
-                events.extend(extras.map(|extra| Event::Offer(index, extra)));
+                let extras = [
+                    None,
+                    Some(RegistryAddedChange::Seat),
+                    Some(RegistryAddedChange::Bar),
+                ];
+                events.extend(extras.map(|extra| MotionsEvent::Offer(index, extra)));
             }
         }
     }
 
-    fn next_state(&self, last: &MotionsState, event: Event) -> Option<MotionsState> {
+    fn next_state(&self, last: &MotionsState, event: MotionsEvent) -> Option<MotionsState> {
         let mut state = last.clone();
         let open_motions = state.motions.iter_mut().filter(|motion| !motion.is_carried);
 
         match event {
-            Event::Approve => state.motions.push(ApprovedMotion {
+            MotionsEvent::Approve => state.motions.push(ApprovedMotion {
                 approved_for_governance: self.governance(&last.records),
                 is_carried: false,
                 is_withdrawn: false,
                 has_expired: false,
                 has_seen_swap: false,
             }),
-            Event::Swap => {
+            MotionsEvent::Swap => {
                 open_motions.for_each(|motion| motion.has_seen_swap = true);
-                state.records.push(Record::Swap);
+                state.records.push(MotionsRecord::Swap);
             }
-            Event::Withdraw => {
+            MotionsEvent::Withdraw => {
                 open_motions.for_each(|motion| motion.is_withdrawn = true);
-                state.records.push(Record::Withdrawal);
+                state.records.push(MotionsRecord::Withdrawal);
             }
-            Event::Expire => open_motions.for_each(|motion| motion.has_expired = true),
-            Event::Restart(kept_records) => {
+            MotionsEvent::Expire => open_motions.for_each(|motion| motion.has_expired = true),
+            MotionsEvent::Restart(kept_records) => {
                 state.records.truncate(kept_records);
-                state.records.push(Record::Restart);
+                state.records.push(MotionsRecord::Restart);
                 state.has_restarted = true;
             }
-            Event::Offer(index, extra) => {
+            MotionsEvent::Offer(index, extra) => {
                 let motion = &last.motions[index];
                 if !self.is_valid(last, motion, extra) {
                     return None;
@@ -221,7 +226,7 @@ impl Model for Motions {
                     .into_iter()
                     .find_map(|(is_violated, property)| is_violated.then_some(property));
                 state.motions[index].is_carried = true;
-                state.records.push(Record::Motion(index));
+                state.records.push(MotionsRecord::Motion(index));
             }
         }
         Some(state)

@@ -34,7 +34,7 @@ const FOUNDERS: u8 = 4;
 
 /// Who runs the node in a seat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Holder {
+pub enum SeatNodeRunner {
     /// The seat's owner, since the genesis.
     Founder,
     /// The seat's owner, with a spare node that the owner endorsed.
@@ -53,7 +53,7 @@ pub struct Seat {
     /// The owner whose key controls the seat.
     pub owner: u8,
     /// Who runs the node in the seat.
-    pub holder: Holder,
+    pub holder: SeatNodeRunner,
 }
 
 /// How a record takes force.
@@ -71,9 +71,9 @@ pub enum RecordKind {
 
 /// What a record changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Edit {
+pub enum OwnersRecordEdit {
     /// A seat gets another holder.
-    Fill(usize, Holder),
+    Fill(usize, SeatNodeRunner),
     /// The operator fills his vacant seat, and moves the vacancy's placeholder to the seat with
     /// this index.
     MoveVacancy(usize),
@@ -91,11 +91,11 @@ pub enum Edit {
 
 /// One event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Event {
+pub enum OwnersEvent {
     /// The other owners approve the record with this edit.
-    Approve(Edit),
+    Approve(OwnersRecordEdit),
     /// The authority signs a record, and the validators judge it.
-    Sign(RecordKind, Edit),
+    Sign(RecordKind, OwnersRecordEdit),
 }
 
 /// A state of the world.
@@ -108,9 +108,9 @@ pub struct OwnersState {
     /// The record in force lists the revocation.
     pub is_revocation_listed: bool,
     /// The operator has the revoked spare.
-    pub is_spare_stolen: bool,
+    pub operator_has_revoked_spare: bool,
     /// What the other owners have approved.
-    pub approved_edit: Option<Edit>,
+    pub approved_edit: Option<OwnersRecordEdit>,
     /// No record has taken force since the approval, so the approvals name the epoch in force.
     pub is_approval_current: bool,
     /// A planned record has unseated another owner's node, and left the seat vacant.
@@ -121,14 +121,14 @@ pub struct OwnersState {
 
 /// The model, and the broken rule.
 #[derive(Clone, Copy, Debug)]
-pub struct Owners {
+pub struct OwnersModel {
     /// The broken rule.
     pub mutant: Mutant,
 }
 
-impl Owners {
+impl OwnersModel {
     /// Returns whether validators accept a record of this kind with this edit.
-    fn allows(self, state: &OwnersState, kind: RecordKind, edit: Edit) -> bool {
+    fn allows(self, state: &OwnersState, kind: RecordKind, edit: OwnersRecordEdit) -> bool {
         let mutant = self.mutant;
         let n = state.seats.len();
 
@@ -145,8 +145,11 @@ impl Owners {
         let has_consent = rules::owners_consent(mutant, approving_seats, n);
 
         // The kind of the record decides which edits need the owners' consent.
-        let changes_shares = matches!(edit, Edit::Annex(_) | Edit::Add(_) | Edit::Remove(_));
-        let vacates_seat = matches!(edit, Edit::Fill(_, Holder::Vacant));
+        let changes_shares = matches!(
+            edit,
+            OwnersRecordEdit::Annex(_) | OwnersRecordEdit::Add(_) | OwnersRecordEdit::Remove(_)
+        );
+        let vacates_seat = matches!(edit, OwnersRecordEdit::Fill(_, SeatNodeRunner::Vacant));
         let fits_kind = match kind {
             RecordKind::Planned => has_consent || !(changes_shares || vacates_seat),
             RecordKind::Recovery => !changes_shares || mutant == Mutant::RecoveryMovesSeats,
@@ -156,13 +159,15 @@ impl Owners {
 
         // The remaining rules hold for records of every kind.
         let is_sound = match edit {
-            Edit::Fill(seat_index, holder) => {
+            OwnersRecordEdit::Fill(seat_index, holder) => {
                 let owner = state.seats[seat_index].owner;
                 let is_endorsed = match holder {
-                    Holder::Spare | Holder::Vacant => true,
-                    Holder::Founder => false,
-                    Holder::Operator => owner == OPERATOR || mutant == Mutant::AnyOwnerEndorses,
-                    Holder::Stolen => {
+                    SeatNodeRunner::Spare | SeatNodeRunner::Vacant => true,
+                    SeatNodeRunner::Founder => false,
+                    SeatNodeRunner::Operator => {
+                        owner == OPERATOR || mutant == Mutant::AnyOwnerEndorses
+                    }
+                    SeatNodeRunner::Stolen => {
                         owner == REVOKER
                             && (!state.is_revocation_listed || mutant == Mutant::RevocationIgnored)
                     }
@@ -170,10 +175,14 @@ impl Owners {
                 is_endorsed
                     || (kind == RecordKind::Recovery && mutant == Mutant::RecoveryUnendorsed)
             }
-            Edit::Revocation(is_listed) => is_listed || mutant == Mutant::RevocationDropped,
-            Edit::MoveVacancy(_) => mutant == Mutant::VacancyMoves,
-            Edit::Disown => mutant == Mutant::OwnersDropped,
-            Edit::Annex(_) | Edit::Add(_) | Edit::Remove(_) => true,
+            OwnersRecordEdit::Revocation(is_listed) => {
+                is_listed || mutant == Mutant::RevocationDropped
+            }
+            OwnersRecordEdit::MoveVacancy(_) => mutant == Mutant::VacancyMoves,
+            OwnersRecordEdit::Disown => mutant == Mutant::OwnersDropped,
+            OwnersRecordEdit::Annex(_) | OwnersRecordEdit::Add(_) | OwnersRecordEdit::Remove(_) => {
+                true
+            }
         };
 
         !state.has_owners || (fits_kind && is_sound)
@@ -181,45 +190,56 @@ impl Owners {
 }
 
 /// Returns every edit that the operator may try in this state.
-fn edits(state: &OwnersState) -> Vec<Edit> {
+fn edits(state: &OwnersState) -> Vec<OwnersRecordEdit> {
     let n = state.seats.len();
     let mut edits = vec![
-        Edit::Revocation(true),
-        Edit::Revocation(false),
-        Edit::Disown,
+        OwnersRecordEdit::Revocation(true),
+        OwnersRecordEdit::Revocation(false),
+        OwnersRecordEdit::Disown,
     ];
     if n <= usize::from(FOUNDERS) {
-        edits.extend([Edit::Add(OPERATOR), Edit::Add(FOUNDERS)]);
+        edits.extend([
+            OwnersRecordEdit::Add(OPERATOR),
+            OwnersRecordEdit::Add(FOUNDERS),
+        ]);
     }
 
     for seat_index in 0..n {
-        let holders = [Holder::Spare, Holder::Operator, Holder::Vacant]
-            .into_iter()
-            .chain(state.is_spare_stolen.then_some(Holder::Stolen));
-        edits.extend(holders.map(|holder| Edit::Fill(seat_index, holder)));
+        let holders = [
+            SeatNodeRunner::Spare,
+            SeatNodeRunner::Operator,
+            SeatNodeRunner::Vacant,
+        ]
+        .into_iter()
+        .chain(
+            state
+                .operator_has_revoked_spare
+                .then_some(SeatNodeRunner::Stolen),
+        );
+        edits.extend(holders.map(|holder| OwnersRecordEdit::Fill(seat_index, holder)));
 
-        if seat_index > 0 && state.seats[0].holder == Holder::Vacant {
-            edits.push(Edit::MoveVacancy(seat_index));
+        if seat_index > 0 && state.seats[0].holder == SeatNodeRunner::Vacant {
+            edits.push(OwnersRecordEdit::MoveVacancy(seat_index));
         }
-        edits.push(Edit::Annex(seat_index));
+        edits.push(OwnersRecordEdit::Annex(seat_index));
         if n >= usize::from(FOUNDERS) {
-            edits.push(Edit::Remove(seat_index));
+            edits.push(OwnersRecordEdit::Remove(seat_index));
         }
     }
     edits
 }
 
-impl Model for Owners {
+impl Model for OwnersModel {
     type State = OwnersState;
-    type Action = Event;
+    type Action = OwnersEvent;
 
     fn init_states(&self) -> Vec<OwnersState> {
-        let holder = Holder::Founder;
+        let holder = SeatNodeRunner::Founder;
         vec![OwnersState {
             seats: (0..FOUNDERS).map(|owner| Seat { owner, holder }).collect(),
             has_owners: true,
             is_revocation_listed: false,
-            is_spare_stolen: false,
+            operator_has_revoked_spare: false,
             approved_edit: None,
             is_approval_current: false,
             has_planned_record_vacated_seat: false,
@@ -227,7 +247,7 @@ impl Model for Owners {
         }]
     }
 
-    fn actions(&self, state: &OwnersState, events: &mut Vec<Event>) {
+    fn actions(&self, state: &OwnersState, events: &mut Vec<OwnersEvent>) {
         // Stop at the first violation: it is enough, and the state space beyond it is large.
         if !(holds_one_seat(state) && seats_stay(state)) {
             return;
@@ -235,7 +255,13 @@ impl Model for Owners {
 
         if state.approved_edit.is_none() {
             let last = state.seats.len() - 1;
-            events.extend([Edit::Add(FOUNDERS), Edit::Remove(last)].map(Event::Approve));
+            events.extend(
+                [
+                    OwnersRecordEdit::Add(FOUNDERS),
+                    OwnersRecordEdit::Remove(last),
+                ]
+                .map(OwnersEvent::Approve),
+            );
         }
         for kind in [
             RecordKind::Planned,
@@ -243,45 +269,50 @@ impl Model for Owners {
             RecordKind::Forced,
             RecordKind::Restart,
         ] {
-            events.extend(edits(state).into_iter().map(|edit| Event::Sign(kind, edit)));
+            events.extend(
+                edits(state)
+                    .into_iter()
+                    .map(|edit| OwnersEvent::Sign(kind, edit)),
+            );
         }
     }
 
-    fn next_state(&self, last: &OwnersState, event: Event) -> Option<OwnersState> {
+    fn next_state(&self, last: &OwnersState, event: OwnersEvent) -> Option<OwnersState> {
         let mut state = last.clone();
         let edit = match event {
-            Event::Approve(edit) => {
+            OwnersEvent::Approve(edit) => {
                 state.approved_edit = Some(edit);
                 state.is_approval_current = true;
                 return Some(state);
             }
-            Event::Sign(kind, edit) => self.allows(last, kind, edit).then_some(edit)?,
+            OwnersEvent::Sign(kind, edit) => self.allows(last, kind, edit).then_some(edit)?,
         };
 
         match edit {
-            Edit::Fill(seat_index, holder) => state.seats[seat_index].holder = holder,
-            Edit::MoveVacancy(seat_index) => {
-                state.seats[0].holder = Holder::Operator;
-                state.seats[seat_index].holder = Holder::Vacant;
+            OwnersRecordEdit::Fill(seat_index, holder) => state.seats[seat_index].holder = holder,
+            OwnersRecordEdit::MoveVacancy(seat_index) => {
+                state.seats[0].holder = SeatNodeRunner::Operator;
+                state.seats[seat_index].holder = SeatNodeRunner::Vacant;
             }
-            Edit::Annex(seat_index) => state.seats[seat_index].owner = OPERATOR,
-            Edit::Add(owner) => state.seats.push(Seat {
+            OwnersRecordEdit::Annex(seat_index) => state.seats[seat_index].owner = OPERATOR,
+            OwnersRecordEdit::Add(owner) => state.seats.push(Seat {
                 owner,
-                holder: Holder::Vacant,
+                holder: SeatNodeRunner::Vacant,
             }),
-            Edit::Remove(seat_index) => {
+            OwnersRecordEdit::Remove(seat_index) => {
                 state.seats.remove(seat_index);
             }
-            Edit::Revocation(is_listed) => state.is_revocation_listed = is_listed,
-            Edit::Disown => state.has_owners = false,
+            OwnersRecordEdit::Revocation(is_listed) => state.is_revocation_listed = is_listed,
+            OwnersRecordEdit::Disown => state.has_owners = false,
         }
 
         let unseats = |(before, after): (&Seat, &Seat)| {
-            before.owner == after.owner && after.holder == Holder::Vacant && before != after
+            before.owner == after.owner && after.holder == SeatNodeRunner::Vacant && before != after
         };
-        state.has_planned_record_vacated_seat |= event == Event::Sign(RecordKind::Planned, edit)
+        state.has_planned_record_vacated_seat |= event
+            == OwnersEvent::Sign(RecordKind::Planned, edit)
             && last.seats.iter().zip(&state.seats).any(unseats);
-        state.is_spare_stolen |= state.is_revocation_listed;
+        state.operator_has_revoked_spare |= state.is_revocation_listed;
         state.is_approved_edit_applied |= state.approved_edit == Some(edit);
         state.is_approval_current = false;
 
@@ -290,7 +321,7 @@ impl Model for Owners {
         let occupied_seats = state
             .seats
             .iter()
-            .filter(|seat| seat.holder != Holder::Vacant)
+            .filter(|seat| seat.holder != SeatNodeRunner::Vacant)
             .count();
         (occupied_seats > 2 * n / 3).then_some(state)
     }
@@ -306,11 +337,14 @@ impl Model for Owners {
                 state
                     .seats
                     .iter()
-                    .any(|seat| seat.owner != OPERATOR && seat.holder == Holder::Spare)
+                    .any(|seat| seat.owner != OPERATOR && seat.holder == SeatNodeRunner::Spare)
             }),
             Property::sometimes(VACATES, |_, state: &OwnersState| {
                 state.approved_edit.is_none()
-                    && state.seats.iter().any(|seat| seat.holder == Holder::Vacant)
+                    && state
+                        .seats
+                        .iter()
+                        .any(|seat| seat.holder == SeatNodeRunner::Vacant)
             }),
             Property::sometimes(OWNERS_CHANGE, |_, state: &OwnersState| {
                 state.is_approved_edit_applied
@@ -322,7 +356,11 @@ impl Model for Owners {
 /// Returns whether the operator controls at most one seat, by owning it or by running its node.
 fn holds_one_seat(state: &OwnersState) -> bool {
     let is_controlled_by_operator = |seat: &&Seat| {
-        seat.owner == OPERATOR || matches!(seat.holder, Holder::Operator | Holder::Stolen)
+        seat.owner == OPERATOR
+            || matches!(
+                seat.holder,
+                SeatNodeRunner::Operator | SeatNodeRunner::Stolen
+            )
     };
     state.seats.iter().filter(is_controlled_by_operator).count() <= 1
 }
@@ -334,7 +372,7 @@ fn seats_stay(state: &OwnersState) -> bool {
         .approved_edit
         .filter(|_| state.is_approved_edit_applied)
     {
-        Some(Edit::Remove(_)) => FOUNDERS - 1,
+        Some(OwnersRecordEdit::Remove(_)) => FOUNDERS - 1,
         Some(_) => FOUNDERS + 1,
         None => FOUNDERS,
     };

@@ -42,7 +42,7 @@ const LAST_HEIGHT: Height = Height(3);
 
 /// The parameter that a record sets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Setting {
+pub enum ChangedParameter {
     /// The gas limit, which stands for all parameters that need no approval.
     GasLimit,
     /// The block reward.
@@ -57,7 +57,7 @@ pub enum Setting {
     NoRules,
 }
 
-impl Setting {
+impl ChangedParameter {
     const ALL: [Self; 6] = [
         Self::GasLimit,
         Self::Reward,
@@ -84,9 +84,9 @@ impl Setting {
 
 /// A [`ParamsChange`] within the bounds of this world.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Record {
+pub enum ModelledParamsChange {
     /// Sets a parameter from this height, or from the next block.
-    Set(Setting, Option<Height>),
+    Set(ChangedParameter, Option<Height>),
     /// See [`ParamsChange::Cancel`].
     Cancel,
     /// See [`ParamsChange::Revoke`].
@@ -95,7 +95,7 @@ pub enum Record {
     Withdraw,
 }
 
-impl Record {
+impl ModelledParamsChange {
     fn change(self) -> ParamsChange {
         match self {
             Self::Set(setting, height) => {
@@ -125,9 +125,9 @@ pub enum NewestApproval {
 
 /// The product's schedule, hashed by the values that vary here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Schedule(pub ParamsSchedule);
+pub struct HashableParamsSchedule(pub ParamsSchedule);
 
-impl Hash for Schedule {
+impl Hash for HashableParamsSchedule {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         let values = |params: ChainParams| (params.gas_limit, guarded_params(params));
         let next = self
@@ -142,9 +142,9 @@ impl Hash for Schedule {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct CarriedRecord {
     /// The record.
-    pub record: Record,
+    pub record: ModelledParamsChange,
     /// The offline keys approved this very record.
-    pub is_approved: bool,
+    pub is_approved_by_offline_keys: bool,
     /// The chain ends up with another reward, fee recipient or permissions than without the record.
     pub changes_guarded_params: bool,
 }
@@ -153,24 +153,24 @@ pub struct CarriedRecord {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ParamsState {
     /// Height of the next block.
-    pub height: Height,
+    pub next_height: Height,
     /// The schedule as it stands for that block.
-    pub schedule: Schedule,
+    pub schedule: HashableParamsSchedule,
     /// The record that is signed, but that no block carries yet.
-    pub pending_record: Option<Record>,
+    pub pending_record: Option<ModelledParamsChange>,
     /// Number of honest validators that have known the pending record for the change delay.
-    pub validators_past_delay: usize,
+    pub validators_past_change_delay: usize,
     /// What the offline keys have approved.
     pub newest_approval: NewestApproval,
     /// The record that the last event put into a block.
-    pub carried: Option<CarriedRecord>,
+    pub just_carried_record: Option<CarriedRecord>,
 }
 
 impl ParamsState {
     /// Drops the pending record. An approval of that record remains, as one of an earlier record.
     fn drop_pending_record(&mut self) {
         self.pending_record = None;
-        self.validators_past_delay = 0;
+        self.validators_past_change_delay = 0;
         if self.newest_approval == NewestApproval::Waiting {
             self.newest_approval = NewestApproval::Earlier;
         }
@@ -178,15 +178,16 @@ impl ParamsState {
 
     /// Advances to the next height, given the schedule that results from the decided block.
     fn add_block(&mut self, schedule_after: ParamsSchedule) {
-        self.height = self.height.next();
-        self.schedule = Schedule(schedule_after.as_of(self.height));
+        self.next_height = self.next_height.next();
+        self.schedule = HashableParamsSchedule(schedule_after.as_of(self.next_height));
     }
 
     /// Returns the record that has just changed the reward, the fee recipient or permissions
     /// without an approval.
-    fn unapproved_record(&self) -> Option<Record> {
-        let carried = self.carried?;
-        (carried.changes_guarded_params && !carried.is_approved).then_some(carried.record)
+    fn unapproved_record(&self) -> Option<ModelledParamsChange> {
+        let carried = self.just_carried_record?;
+        (carried.changes_guarded_params && !carried.is_approved_by_offline_keys)
+            .then_some(carried.record)
     }
 }
 
@@ -194,7 +195,7 @@ impl ParamsState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ParamsEvent {
     /// The authority's key signs a record.
-    Sign(Record),
+    Sign(ModelledParamsChange),
     /// The pending record expires, or gives way to the next one.
     Supersede,
     /// The change delay ends for one more honest validator.
@@ -212,9 +213,9 @@ pub enum ParamsEvent {
 
 /// The model, with the broken rule.
 #[derive(Clone, Copy, Debug)]
-pub struct ParamsTheft(pub Mutant);
+pub struct ParamsTheftModel(pub Mutant);
 
-impl ParamsTheft {
+impl ParamsTheftModel {
     /// Returns the schedule after a block with this change, if the block is valid and a quorum
     /// votes for it.
     fn decide(
@@ -236,7 +237,7 @@ impl ParamsTheft {
                     mutant,
                     change,
                     is_approved,
-                    *validator < state.validators_past_delay,
+                    *validator < state.validators_past_change_delay,
                 )
             })
             .count();
@@ -255,9 +256,10 @@ impl ParamsTheft {
         }
 
         let schedule_before = state.schedule.0;
-        match schedule_before.with_change(change, state.height, &GenesisOnlyParams::default()) {
+        match schedule_before.with_change(change, state.next_height, &GenesisOnlyParams::default())
+        {
             Err(ParamsFault::Approved) if mutant == Mutant::CancelUndoesApproved => {
-                Some(schedule_before.with_change_unchecked(change, state.height))
+                Some(schedule_before.with_change_unchecked(change, state.next_height))
             }
             schedule_after => schedule_after.ok(),
         }
@@ -274,7 +276,7 @@ fn guarded_params(params: ChainParams) -> (u128, [Option<[u8; 20]>; 2], bool) {
     )
 }
 
-impl Model for ParamsTheft {
+impl Model for ParamsTheftModel {
     type State = ParamsState;
     type Action = ParamsEvent;
 
@@ -284,34 +286,40 @@ impl Model for ParamsTheft {
             ..ChainParams::default()
         };
         vec![ParamsState {
-            height: Height(1),
-            schedule: Schedule(params.into()),
+            next_height: Height(1),
+            schedule: HashableParamsSchedule(params.into()),
             pending_record: None,
-            validators_past_delay: 0,
+            validators_past_change_delay: 0,
             newest_approval: NewestApproval::Nothing,
-            carried: None,
+            just_carried_record: None,
         }]
     }
 
     fn actions(&self, state: &ParamsState, events: &mut Vec<ParamsEvent>) {
-        if state.height > LAST_HEIGHT {
+        if state.next_height > LAST_HEIGHT {
             return;
         }
 
         events.push(ParamsEvent::Pass);
         if state.pending_record.is_none() {
             for height in [None, Some(LAST_HEIGHT)] {
-                let sets = Setting::ALL.map(|setting| Record::Set(setting, height));
+                let sets =
+                    ChangedParameter::ALL.map(|setting| ModelledParamsChange::Set(setting, height));
                 events.extend(sets.map(ParamsEvent::Sign));
             }
-            let others = [Record::Cancel, Record::Revoke, Record::Withdraw];
+            let others = [
+                ModelledParamsChange::Cancel,
+                ModelledParamsChange::Revoke,
+                ModelledParamsChange::Withdraw,
+            ];
             events.extend(others.map(ParamsEvent::Sign));
             return;
         }
 
         events.extend([ParamsEvent::Supersede, ParamsEvent::Approve]);
-        events
-            .extend((state.validators_past_delay < HONEST_VALIDATORS).then_some(ParamsEvent::Wait));
+        events.extend(
+            (state.validators_past_change_delay < HONEST_VALIDATORS).then_some(ParamsEvent::Wait),
+        );
         events.extend(
             [true, false].map(|is_proposer_honest| ParamsEvent::Propose { is_proposer_honest }),
         );
@@ -320,21 +328,21 @@ impl Model for ParamsTheft {
     fn next_state(&self, last: &ParamsState, event: ParamsEvent) -> Option<ParamsState> {
         let schedule_before = last.schedule.0;
         let mut state = ParamsState {
-            carried: None,
+            just_carried_record: None,
             ..*last
         };
         match event {
             ParamsEvent::Sign(record) => state.pending_record = Some(record),
             ParamsEvent::Supersede => state.drop_pending_record(),
-            ParamsEvent::Wait => state.validators_past_delay += 1,
+            ParamsEvent::Wait => state.validators_past_change_delay += 1,
             ParamsEvent::Approve => state.newest_approval = NewestApproval::Waiting,
             ParamsEvent::Pass => state.add_block(schedule_before),
             ParamsEvent::Propose { is_proposer_honest } => {
                 let record = last.pending_record?;
                 let schedule_after = self.decide(last, &record.change(), is_proposer_honest)?;
-                state.carried = Some(CarriedRecord {
+                state.just_carried_record = Some(CarriedRecord {
                     record,
-                    is_approved: last.newest_approval == NewestApproval::Waiting,
+                    is_approved_by_offline_keys: last.newest_approval == NewestApproval::Waiting,
                     changes_guarded_params: guarded_params(schedule_after.newest())
                         != guarded_params(schedule_before.newest()),
                 });
@@ -348,10 +356,16 @@ impl Model for ParamsTheft {
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::<Self>::always(SET_IS_APPROVED, |_, state| {
-                !matches!(state.unapproved_record(), Some(Record::Set(..)))
+                !matches!(
+                    state.unapproved_record(),
+                    Some(ModelledParamsChange::Set(..))
+                )
             }),
             Property::<Self>::always(CANCEL_IS_APPROVED, |_, state| {
-                matches!(state.unapproved_record(), None | Some(Record::Set(..)))
+                matches!(
+                    state.unapproved_record(),
+                    None | Some(ModelledParamsChange::Set(..))
+                )
             }),
             Property::<Self>::sometimes(APPROVED_APPLIES, |_, state| {
                 let (reward, [recipient, _], permissions) =
@@ -359,8 +373,8 @@ impl Model for ParamsTheft {
                 reward > 0 && recipient.is_some() && permissions
             }),
             Property::<Self>::sometimes(APPROVED_CANCELS, |_, state| {
-                state.carried.is_some_and(|carried| {
-                    carried.record == Record::Revoke && carried.changes_guarded_params
+                state.just_carried_record.is_some_and(|carried| {
+                    carried.record == ModelledParamsChange::Revoke && carried.changes_guarded_params
                 })
             }),
             Property::<Self>::sometimes(WAITING_SUFFICES, |_, state| {

@@ -3,9 +3,9 @@
 use stateright::Property;
 
 use crate::{
-    bounds::Second,
-    drafts::{PLANNED_BLOCK, Recovery},
-    state::{Draft, Node, State, Value},
+    bounds::SecondRegistryKind,
+    drafts::{PLANNED_BLOCK, RecoveryModel},
+    state::{Draft, PackedNodeState, RecoveryModelState, Value},
 };
 
 /// Two different blocks are never final at one height, by certificate, by record or in a block log.
@@ -29,105 +29,120 @@ pub const NOT_IN_VAIN: &str = "nobody seals in vain";
 
 /// Returns the properties of a configuration: all that must hold, and what must be possible within
 /// its bounds.
-pub(crate) fn of(model: &Recovery) -> Vec<Property<Recovery>> {
+pub(crate) fn of(model: &RecoveryModel) -> Vec<Property<RecoveryModel>> {
     let mut properties = vec![
         Property::always(AGREEMENT, agreement),
         Property::always(NOTHING_ABOVE_THE_BASE, nothing_above_the_base),
         Property::always(ONE_RECORD_PER_NUMBER, one_record_per_number),
         Property::always(NO_LOWER_BASE, no_lower_base),
         Property::always(BLOCK_LOGS_ARE_FINAL, block_logs_are_final),
-        Property::always(VOTES_AGREED, |_, state: &State| !state.broken),
+        Property::always(VOTES_AGREED, |_, state: &RecoveryModelState| {
+            !state.had_conflicting_votes
+        }),
     ];
 
     let bounds = model.bounds;
-    if bounds.cuts {
+    if bounds.has_partitions {
         properties.push(Property::always(
             HEALTHY_IS_NOT_SEALED,
-            |model: &Recovery, state: &State| {
-                let members = &state.nodes[..model.bounds.members];
-                state.quorum_was_lost || members.iter().all(|node| node.sealed() == 0)
+            |model: &RecoveryModel, state: &RecoveryModelState| {
+                let members = &state.nodes[..model.bounds.initial_member_count];
+                state.was_quorum_lost || members.iter().all(|node| node.sealed() == 0)
             },
         ));
-        properties.push(Property::always(NOT_IN_VAIN, |_, state: &State| {
-            !state.sealed_in_vain
-        }));
-        properties.push(Property::sometimes("a node seals", |_, state: &State| {
-            state.nodes.iter().any(|node| node.sealed() > 0)
-        }));
+        properties.push(Property::always(
+            NOT_IN_VAIN,
+            |_, state: &RecoveryModelState| !state.has_sealed_in_vain,
+        ));
+        properties.push(Property::sometimes(
+            "a node seals",
+            |_, state: &RecoveryModelState| state.nodes.iter().any(|node| node.sealed() > 0),
+        ));
     }
 
     // The remaining properties show that the world reaches the cases that it exists for.
-    let recovers = bounds.second != Second::Restored && !bounds.cuts;
-    if recovers && !bounds.in_flight && !bounds.locked {
+    let recovers = bounds.second_registry != SecondRegistryKind::Restored && !bounds.has_partitions;
+    if recovers && !bounds.starts_with_record_in_flight && !bounds.starts_with_members_locked {
         properties.push(Property::sometimes(
             "a recovery completes without a block",
-            |model: &Recovery, state: &State| {
-                model.records(state).any(|(_, record)| record.first == 0)
+            |model: &RecoveryModel, state: &RecoveryModelState| {
+                model
+                    .records(state)
+                    .any(|(_, record)| record.block_at_first_height == 0)
             },
         ));
     }
-    if bounds.rounds > 0 {
+    if bounds.rounds_in_epoch_0 > 0 {
         properties.push(Property::sometimes(
             "a recovery completes with an adopted block",
-            |model: &Recovery, state: &State| {
-                model.records(state).any(|(_, record)| record.adopted)
+            |model: &RecoveryModel, state: &RecoveryModelState| {
+                model
+                    .records(state)
+                    .any(|(_, record)| record.is_last_block_adopted)
             },
         ));
     }
-    if bounds.rounds > 0 && bounds.certificates {
+    if bounds.rounds_in_epoch_0 > 0 && bounds.has_certificates {
         properties.push(Property::sometimes(
             "a certificate completed after the seal is handed over",
-            |model: &Recovery, state: &State| {
-                let hands_over_certified_block =
-                    |(_, record): (u8, Draft)| record.first > 0 && !record.adopted;
-                state.extended_after_seal && model.records(state).any(hands_over_certified_block)
+            |model: &RecoveryModel, state: &RecoveryModelState| {
+                let hands_over_certified_block = |(_, record): (u8, Draft)| {
+                    record.block_at_first_height > 0 && !record.is_last_block_adopted
+                };
+                state.was_extended_after_seal
+                    && model.records(state).any(hands_over_certified_block)
             },
         ));
     }
-    if bounds.rounds > 0 && !bounds.silent_after {
+    if bounds.rounds_in_epoch_0 > 0 && !bounds.old_epoch_stops_voting {
         properties.push(Property::sometimes(
             "a certificate exists for a block that a record adopted",
-            |model: &Recovery, state: &State| {
+            |model: &RecoveryModel, state: &RecoveryModelState| {
                 model.records(state).any(|(_, record)| {
-                    record.adopted && record.first > 0 && model.is_certified(state, 0, record.first)
+                    record.is_last_block_adopted
+                        && record.block_at_first_height > 0
+                        && model.is_certified(state, 0, record.block_at_first_height)
                 })
             },
         ));
     }
-    if bounds.rounds > 1 && !bounds.silent_after && !bounds.locked {
+    if bounds.rounds_in_epoch_0 > 1
+        && !bounds.old_epoch_stops_voting
+        && !bounds.starts_with_members_locked
+    {
         properties.push(Property::sometimes(
             "a lock of round 1 is adopted over one of round 0",
-            |model: &Recovery, state: &State| {
+            |model: &RecoveryModel, state: &RecoveryModelState| {
                 model.records(state).any(|(_, record)| {
-                    let states_other_lock_of_round_0 = |node: &Node| {
+                    let states_other_lock_of_round_0 = |node: &PackedNodeState| {
                         node.said() > 0
-                            && node
-                                .stated_lock()
-                                .is_some_and(|lock| lock.round == 0 && lock.value != record.first)
+                            && node.stated_lock().is_some_and(|lock| {
+                                lock.round == 0 && lock.block != record.block_at_first_height
+                            })
                     };
-                    record.adopted
-                        && state.polka[0][1] == record.first
+                    record.is_last_block_adopted
+                        && state.polka_by_epoch_and_round[0][1] == record.block_at_first_height
                         && state.nodes.iter().any(states_other_lock_of_round_0)
                 })
             },
         ));
     }
-    if bounds.staging {
+    if bounds.has_separate_staging_step {
         properties.extend(staging(model));
     }
-    if bounds.recoveries > 1 {
+    if bounds.max_recoveries > 1 {
         properties.push(Property::sometimes(
             "a second recovery completes",
-            |model: &Recovery, state: &State| model.record(state, 2).is_some(),
+            |model: &RecoveryModel, state: &RecoveryModelState| model.record(state, 2).is_some(),
         ));
     }
-    if bounds.rounds_after > 0 && !bounds.planned {
+    if bounds.rounds_in_epoch_1 > 0 && !bounds.has_planned_record {
         properties.push(Property::sometimes(
             "a recovered epoch finalises a block beside an old lock on another",
-            |model: &Recovery, state: &State| {
+            |model: &RecoveryModel, state: &RecoveryModelState| {
                 (1..=2).any(|value| {
-                    let has_old_lock_on_other_block = |node: &Node| {
-                        node.epoch() == 1 && node.lock(0).is_some_and(|lock| lock.value != value)
+                    let has_old_lock_on_other_block = |node: &PackedNodeState| {
+                        node.epoch() == 1 && node.lock(0).is_some_and(|lock| lock.block != value)
                     };
                     model.is_certified(state, 1, value)
                         && state.nodes.iter().any(has_old_lock_on_other_block)
@@ -135,8 +150,8 @@ pub(crate) fn of(model: &Recovery) -> Vec<Property<Recovery>> {
             },
         ));
     }
-    if bounds.planned {
-        properties.extend(planned(bounds.rounds_after > 0));
+    if bounds.has_planned_record {
+        properties.extend(planned(bounds.rounds_in_epoch_1 > 0));
     }
     properties
 }
@@ -145,79 +160,97 @@ pub(crate) fn of(model: &Recovery) -> Vec<Property<Recovery>> {
 ///
 /// `state.signed` has one bit per ballot: `& 2` tests ballot 2, and `& 4` tests ballot 3, which
 /// belongs to the second registry if there is one.
-fn staging(model: &Recovery) -> Vec<Property<Recovery>> {
+fn staging(model: &RecoveryModel) -> Vec<Property<RecoveryModel>> {
     let mut properties = Vec::new();
-    if model.bounds.ballots > 1 && model.bounds.second != Second::Restored {
+    if model.bounds.first_recovery_ballot_count > 1
+        && model.bounds.second_registry != SecondRegistryKind::Restored
+    {
         properties.extend([
             Property::sometimes(
                 "a recovery completes after the registry crashed without a draft",
-                |_, state: &State| state.signed & 2 > 0 && state.crashed_with == 1,
+                |_, state: &RecoveryModelState| {
+                    state.signed_ballot_mask & 2 > 0 && state.ballot_progress_at_crash == 1
+                },
             ),
             Property::sometimes(
                 "a recovery completes after the registry crashed with a draft",
-                |_, state: &State| state.signed & 2 > 0 && state.crashed_with == 2,
+                |_, state: &RecoveryModelState| {
+                    state.signed_ballot_mask & 2 > 0 && state.ballot_progress_at_crash == 2
+                },
             ),
             Property::sometimes(
                 "a recovery completes after the registry crashed with a staged draft",
-                |_, state: &State| state.signed & 2 > 0 && state.crashed_with == 3,
+                |_, state: &RecoveryModelState| {
+                    state.signed_ballot_mask & 2 > 0 && state.ballot_progress_at_crash == 3
+                },
             ),
         ]);
     }
-    if model.bounds.second == Second::TakeOver {
+    if model.bounds.second_registry == SecondRegistryKind::TakeOver {
         properties.push(Property::sometimes(
             "a take-over signs what was staged before it",
-            |_, state: &State| state.signed & 4 > 0 && state.drafts[2].root < 3,
+            |_, state: &RecoveryModelState| {
+                state.signed_ballot_mask & 4 > 0 && state.drafts[2].original_ballot < 3
+            },
         ));
         properties.push(Property::sometimes(
             "a take-over signs its own draft",
-            |_, state: &State| state.signed & 4 > 0 && state.drafts[2].root == 3,
+            |_, state: &RecoveryModelState| {
+                state.signed_ballot_mask & 4 > 0 && state.drafts[2].original_ballot == 3
+            },
         ));
-        if model.bounds.second_ballots > 1 {
+        if model.bounds.second_registry_ballot_count > 1 {
             properties.push(Property::sometimes(
                 "a second start of a take-over goes on with the draft of the first registry",
-                |_, state: &State| state.signed & 4 > 0 && state.drafts[2].root == 1,
+                |_, state: &RecoveryModelState| {
+                    state.signed_ballot_mask & 4 > 0 && state.drafts[2].original_ballot == 1
+                },
             ));
         }
     }
-    if model.bounds.second == Second::Cloned {
+    if model.bounds.second_registry == SecondRegistryKind::Cloned {
         properties.push(Property::sometimes(
             "the copy recovers where a quorum has met it, or under the lease",
-            |_, state: &State| state.signed & 4 > 0,
+            |_, state: &RecoveryModelState| state.signed_ballot_mask & 4 > 0,
         ));
     }
-    if model.bounds.second == Second::Restored {
+    if model.bounds.second_registry == SecondRegistryKind::Restored {
         properties.push(Property::sometimes(
             "the registry recovers beside a refused copy",
-            |_, state: &State| state.signed > 0 && state.current[1] > 0,
+            |_, state: &RecoveryModelState| {
+                state.signed_ballot_mask > 0 && state.current_ballot_by_registry[1] > 0
+            },
         ));
     }
     properties
 }
 
 /// Returns what must be possible in a world with a planned record.
-fn planned(planned_epoch_votes: bool) -> Vec<Property<Recovery>> {
+fn planned(planned_epoch_votes: bool) -> Vec<Property<RecoveryModel>> {
     let mut properties = vec![Property::sometimes(
         "a block with a planned record is adopted",
-        |model: &Recovery, state: &State| {
-            let adopted = |record: Draft| record.adopted && record.first == PLANNED_BLOCK;
+        |model: &RecoveryModel, state: &RecoveryModelState| {
+            let adopted = |record: Draft| {
+                record.is_last_block_adopted && record.block_at_first_height == PLANNED_BLOCK
+            };
             model
                 .records(state)
-                .any(|(_, record)| adopted(record) && record.second == 0)
+                .any(|(_, record)| adopted(record) && record.block_at_second_height == 0)
         },
     )];
     if planned_epoch_votes {
         properties.extend([
             Property::sometimes(
                 "a lock of the planned epoch is adopted",
-                |model: &Recovery, state: &State| {
-                    model
-                        .records(state)
-                        .any(|(_, record)| record.adopted && record.second > 0)
+                |model: &RecoveryModel, state: &RecoveryModelState| {
+                    model.records(state).any(|(_, record)| {
+                        record.is_last_block_adopted && record.block_at_second_height > 0
+                    })
                 },
             ),
             Property::sometimes(
                 "the planned epoch finalises a block",
-                |model: &Recovery, state: &State| model.is_certified(state, 1, 1),
+                |model: &RecoveryModel, state: &RecoveryModelState| model.is_certified(state, 1, 1),
             ),
         ]);
     }
@@ -226,25 +259,25 @@ fn planned(planned_epoch_votes: bool) -> Vec<Property<Recovery>> {
 
 /// Returns whether the properties that depend on votes hold. The model checks them before it drops
 /// the votes of an old epoch.
-pub(crate) fn votes_agree(model: &Recovery, state: &State) -> bool {
+pub(crate) fn votes_agree(model: &RecoveryModel, state: &RecoveryModelState) -> bool {
     agreement(model, state) && nothing_above_the_base(model, state)
 }
 
-fn agreement(model: &Recovery, state: &State) -> bool {
-    let planned = model.bounds.planned;
+fn agreement(model: &RecoveryModel, state: &RecoveryModelState) -> bool {
+    let planned = model.bounds.has_planned_record;
     let is_final_at_first_height = |value: Value| {
         model.is_certified(state, 0, value)
             || (!planned && model.is_certified(state, 1, value))
             || model
                 .records(state)
-                .any(|(_, record)| record.first == value)
+                .any(|(_, record)| record.block_at_first_height == value)
             || state.nodes.iter().any(|node| node.first() == value)
     };
     let is_final_at_second_height = |value: Value| {
         (planned && model.is_certified(state, 1, value))
             || model
                 .records(state)
-                .any(|(_, record)| record.second == value)
+                .any(|(_, record)| record.block_at_second_height == value)
             || state.nodes.iter().any(|node| node.second() == value)
     };
 
@@ -253,44 +286,47 @@ fn agreement(model: &Recovery, state: &State) -> bool {
     !is_forked
 }
 
-fn nothing_above_the_base(model: &Recovery, state: &State) -> bool {
+fn nothing_above_the_base(model: &RecoveryModel, state: &RecoveryModelState) -> bool {
     model.records(state).all(|(_, record)| {
         let has_certificate =
             |epoch: u8| (1..=2).any(|value| model.is_certified(state, epoch, value));
 
         // At each height, either the record hands over a block, or no block has a certificate.
-        let covers_first_height = record.first > 0
-            || (!has_certificate(0) && (record.succeeds == 0 || !has_certificate(1)));
-        let covers_second_height =
-            !model.bounds.planned || record.second > 0 || !has_certificate(1);
+        let covers_first_height = record.block_at_first_height > 0
+            || (!has_certificate(0) && (record.previous_epoch == 0 || !has_certificate(1)));
+        let covers_second_height = !model.bounds.has_planned_record
+            || record.block_at_second_height > 0
+            || !has_certificate(1);
         covers_first_height && covers_second_height
     })
 }
 
-fn one_record_per_number(model: &Recovery, state: &State) -> bool {
+fn one_record_per_number(model: &RecoveryModel, state: &RecoveryModelState) -> bool {
     model.records(state).all(|(_, record)| {
-        model
-            .records(state)
-            .all(|(_, other)| record.number != other.number || record.root == other.root)
-    })
-}
-
-fn no_lower_base(model: &Recovery, state: &State) -> bool {
-    model.records(state).all(|(_, earlier)| {
-        model.records(state).all(|(_, later)| {
-            later.number <= earlier.number || later.first > 0 || earlier.first == 0
+        model.records(state).all(|(_, other)| {
+            record.new_epoch != other.new_epoch || record.original_ballot == other.original_ballot
         })
     })
 }
 
-fn block_logs_are_final(model: &Recovery, state: &State) -> bool {
+fn no_lower_base(model: &RecoveryModel, state: &RecoveryModelState) -> bool {
+    model.records(state).all(|(_, earlier)| {
+        model.records(state).all(|(_, later)| {
+            later.new_epoch <= earlier.new_epoch
+                || later.block_at_first_height > 0
+                || earlier.block_at_first_height == 0
+        })
+    })
+}
+
+fn block_logs_are_final(model: &RecoveryModel, state: &RecoveryModelState) -> bool {
     state.nodes.iter().all(|node| {
         let value = node.first();
         value == 0
             || model.is_certified(state, 0, value)
-            || (!model.bounds.planned && model.is_certified(state, 1, value))
+            || (!model.bounds.has_planned_record && model.is_certified(state, 1, value))
             || model
                 .records(state)
-                .any(|(_, record)| record.first == value)
+                .any(|(_, record)| record.block_at_first_height == value)
     })
 }

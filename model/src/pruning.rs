@@ -26,24 +26,24 @@ const NODES: usize = 3;
 
 /// What a node has on its disk, or has reported of it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Disk {
+pub struct PruningDiskState {
     /// The node stores the block.
     pub has_block: bool,
     /// The node has promised to be a full copy.
-    pub has_promised: bool,
+    pub has_promised_full_copy: bool,
 }
 
 /// One node, and what the registry knows of it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct PruningNode {
     /// What is really on the node's disk.
-    pub disk: Disk,
+    pub disk: PruningDiskState,
     /// The disk as the node last reported it to the registry.
-    pub last_report: Disk,
+    pub last_reported_disk: PruningDiskState,
     /// The registry has chosen the node to be a full copy.
-    pub is_designated: bool,
+    pub is_designated_full_copy: bool,
     /// A permit is on its way to the node.
-    pub has_permit_in_flight: bool,
+    pub has_prune_permit_in_flight: bool,
     /// The node has accepted a permit, but has not dropped the block yet.
     pub is_pruning: bool,
     /// The node's data was removed.
@@ -52,7 +52,7 @@ pub struct PruningNode {
 
 /// One event at one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Event {
+pub enum PruningEvent {
     /// The registry designates the node.
     Designate,
     /// The node promises to be a full copy.
@@ -75,11 +75,11 @@ pub enum Event {
 
 /// The model, with the broken rule.
 #[derive(Clone, Copy, Debug)]
-pub struct Pruning(pub Mutant);
+pub struct PruningModel(pub Mutant);
 
-impl Model for Pruning {
+impl Model for PruningModel {
     type State = [PruningNode; NODES];
-    type Action = (usize, Event);
+    type Action = (usize, PruningEvent);
 
     fn init_states(&self) -> Vec<Self::State> {
         let mut with_block = PruningNode::default();
@@ -93,7 +93,9 @@ impl Model for Pruning {
     }
 
     fn actions(&self, nodes: &Self::State, actions: &mut Vec<Self::Action>) {
-        use Event::{Accept, Backfill, Crash, Designate, Drop, Erase, Permit, Promise, Report};
+        use PruningEvent::{
+            Accept, Backfill, Crash, Designate, Drop, Erase, Permit, Promise, Report,
+        };
         let events = [
             Designate, Promise, Backfill, Report, Permit, Accept, Drop, Crash, Erase,
         ];
@@ -115,44 +117,49 @@ impl Model for Pruning {
 
         let node = &mut nodes[index];
         match event {
-            Event::Designate => node.is_designated = true,
-            Event::Promise => {
-                node.disk.has_promised |=
-                    node.is_designated && rules::may_promise_history(mutant, node.is_pruning);
+            PruningEvent::Designate => node.is_designated_full_copy = true,
+            PruningEvent::Promise => {
+                node.disk.has_promised_full_copy |= node.is_designated_full_copy
+                    && rules::may_promise_history(mutant, node.is_pruning);
             }
-            Event::Backfill => node.disk.has_block = true,
-            Event::Report => node.last_report = node.disk,
-            Event::Permit => {
-                node.has_permit_in_flight |= has_enough_other_copies(|mutant, other| {
-                    let Disk {
+            PruningEvent::Backfill => node.disk.has_block = true,
+            PruningEvent::Report => node.last_reported_disk = node.disk,
+            PruningEvent::Permit => {
+                node.has_prune_permit_in_flight |= has_enough_other_copies(|mutant, other| {
+                    let PruningDiskState {
                         has_block,
-                        has_promised,
-                    } = other.last_report;
-                    rules::counts_for_permit(mutant, other.is_designated, has_promised, has_block)
-                });
-            }
-            Event::Accept if node.has_permit_in_flight => {
-                node.has_permit_in_flight = false;
-                node.is_pruning |= rules::accepts_permit(mutant, node.disk.has_promised);
-            }
-            Event::Drop if node.is_pruning => {
-                node.is_pruning = false;
-                node.disk.has_block = false;
-            }
-            Event::Crash => {
-                node.is_pruning = false;
-                node.disk.has_promised &= mutant != Mutant::HistoryPromiseForgotten;
-            }
-            Event::Erase => {
-                node.is_erased = has_enough_other_copies(|mutant, other| {
-                    rules::counts_for_removal(
+                        has_promised_full_copy: has_promised,
+                    } = other.last_reported_disk;
+                    rules::counts_for_permit(
                         mutant,
-                        other.last_report.has_promised,
-                        other.last_report.has_block,
+                        other.is_designated_full_copy,
+                        has_promised,
+                        has_block,
                     )
                 });
             }
-            Event::Accept | Event::Drop => {}
+            PruningEvent::Accept if node.has_prune_permit_in_flight => {
+                node.has_prune_permit_in_flight = false;
+                node.is_pruning |= rules::accepts_permit(mutant, node.disk.has_promised_full_copy);
+            }
+            PruningEvent::Drop if node.is_pruning => {
+                node.is_pruning = false;
+                node.disk.has_block = false;
+            }
+            PruningEvent::Crash => {
+                node.is_pruning = false;
+                node.disk.has_promised_full_copy &= mutant != Mutant::HistoryPromiseForgotten;
+            }
+            PruningEvent::Erase => {
+                node.is_erased = has_enough_other_copies(|mutant, other| {
+                    rules::counts_for_removal(
+                        mutant,
+                        other.last_reported_disk.has_promised_full_copy,
+                        other.last_reported_disk.has_block,
+                    )
+                });
+            }
+            PruningEvent::Accept | PruningEvent::Drop => {}
         }
 
         (nodes != *last).then_some(nodes)
@@ -173,7 +180,7 @@ impl Model for Pruning {
             Property::<Self>::sometimes(REPLACES, |_, nodes| {
                 nodes
                     .iter()
-                    .any(|node| node.is_erased && node.disk.has_promised)
+                    .any(|node| node.is_erased && node.disk.has_promised_full_copy)
             }),
         ]
     }

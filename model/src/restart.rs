@@ -23,7 +23,7 @@ pub const CONTINUES: &str = "a lost chain continues";
 
 /// Who signed the record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Signer {
+pub enum ModelledRestartSigner {
     /// The operators, with their offline keys if the chain has any.
     Operators,
     /// A thief of the authority's key.
@@ -45,11 +45,11 @@ pub struct OldValidator {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct RestartState {
     /// The old validators.
-    pub nodes: [OldValidator; MEMBERS],
+    pub old_validators: [OldValidator; MEMBERS],
     /// The whole site was lost once.
     pub was_site_lost: bool,
     /// Who signed the restart record; `None` until it is signed.
-    pub record_signer: Option<Signer>,
+    pub record_signer: Option<ModelledRestartSigner>,
     /// Old validators that voted above the base in the old epoch, one bit each.
     pub old_epoch_voter_mask: u8,
     /// Old validators that voted in the new epoch, one bit each.
@@ -60,7 +60,7 @@ pub struct RestartState {
 
 /// One event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Event {
+pub enum RestartEvent {
     /// The whole site is lost.
     Lose,
     /// An old validator comes back with its volume.
@@ -68,7 +68,7 @@ pub enum Event {
     /// The old validators decide a block.
     Decide,
     /// The record is signed.
-    Sign(Signer),
+    Sign(ModelledRestartSigner),
     /// The new validators decide a block.
     Continue,
     /// An old validator receives the record.
@@ -77,16 +77,16 @@ pub enum Event {
 
 /// The model: one world, and the broken rule.
 #[derive(Clone, Copy, Debug)]
-pub struct Restart {
+pub struct RestartModel {
     /// The genesis names offline keys.
-    pub offline_keys: bool,
+    pub has_offline_keys: bool,
     /// The broken rule.
     pub mutant: Mutant,
 }
 
-impl Model for Restart {
+impl Model for RestartModel {
     type State = RestartState;
-    type Action = Event;
+    type Action = RestartEvent;
 
     fn init_states(&self) -> Vec<RestartState> {
         let node = OldValidator {
@@ -95,7 +95,7 @@ impl Model for Restart {
             has_left_old_chain: false,
         };
         vec![RestartState {
-            nodes: [node; MEMBERS],
+            old_validators: [node; MEMBERS],
             was_site_lost: false,
             record_signer: None,
             old_epoch_voter_mask: 0,
@@ -104,28 +104,39 @@ impl Model for Restart {
         }]
     }
 
-    fn actions(&self, state: &RestartState, events: &mut Vec<Event>) {
-        events.extend([Event::Decide, Event::Continue, Event::Sign(Signer::Thief)]);
+    fn actions(&self, state: &RestartState, events: &mut Vec<RestartEvent>) {
+        events.extend([
+            RestartEvent::Decide,
+            RestartEvent::Continue,
+            RestartEvent::Sign(ModelledRestartSigner::Thief),
+        ]);
         if !state.was_site_lost {
-            events.push(Event::Lose);
+            events.push(RestartEvent::Lose);
         }
-        if state.was_site_lost && state.nodes.iter().all(|node| !node.is_up) {
-            events.push(Event::Sign(Signer::Operators));
+        if state.was_site_lost && state.old_validators.iter().all(|node| !node.is_up) {
+            events.push(RestartEvent::Sign(ModelledRestartSigner::Operators));
         }
-        events.extend((0..MEMBERS).flat_map(|node| [Event::Return(node), Event::Hear(node)]));
+        events.extend(
+            (0..MEMBERS).flat_map(|node| [RestartEvent::Return(node), RestartEvent::Hear(node)]),
+        );
     }
 
-    fn next_state(&self, last: &RestartState, event: Event) -> Option<RestartState> {
+    fn next_state(&self, last: &RestartState, event: RestartEvent) -> Option<RestartState> {
         let mut state = last.clone();
         match event {
-            Event::Lose => {
+            RestartEvent::Lose => {
                 state.was_site_lost = true;
-                state.nodes.iter_mut().for_each(|node| node.is_up = false);
+                state
+                    .old_validators
+                    .iter_mut()
+                    .for_each(|node| node.is_up = false);
             }
-            Event::Return(node) => state.nodes[node].is_up = true,
-            Event::Decide => decide(&mut state),
-            Event::Sign(signer) => state.record_signer = state.record_signer.or(Some(signer)),
-            Event::Continue => {
+            RestartEvent::Return(node) => state.old_validators[node].is_up = true,
+            RestartEvent::Decide => decide(&mut state),
+            RestartEvent::Sign(signer) => {
+                state.record_signer = state.record_signer.or(Some(signer))
+            }
+            RestartEvent::Continue => {
                 if state.record_signer.is_some() {
                     state.has_new_epoch_block = true;
                     // If old validators may be seated, the first one votes, or a copy of its key
@@ -134,10 +145,10 @@ impl Model for Restart {
                         u8::from(rules::restart_names_old_validators(self.mutant));
                 }
             }
-            Event::Hear(node) => {
-                let is_approved =
-                    self.offline_keys && state.record_signer == Some(Signer::Operators);
-                let node = &mut state.nodes[node];
+            RestartEvent::Hear(node) => {
+                let is_approved = self.has_offline_keys
+                    && state.record_signer == Some(ModelledRestartSigner::Operators);
+                let node = &mut state.old_validators[node];
                 if state.record_signer.is_some() && node.is_up {
                     node.has_left_old_chain |= if node.has_blocks_above_base {
                         rules::restart_stops(self.mutant, is_approved)
@@ -154,8 +165,12 @@ impl Model for Restart {
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::always(NOBODY_LEAVES, |_, state: &RestartState| {
-                let is_stolen = state.record_signer == Some(Signer::Thief);
-                !is_stolen || state.nodes.iter().all(|node| !node.has_left_old_chain)
+                let is_stolen = state.record_signer == Some(ModelledRestartSigner::Thief);
+                !is_stolen
+                    || state
+                        .old_validators
+                        .iter()
+                        .all(|node| !node.has_left_old_chain)
             }),
             Property::always(ONE_SIDE, |_, state: &RestartState| {
                 state.old_epoch_voter_mask & state.new_epoch_voter_mask == 0
@@ -170,11 +185,17 @@ impl Model for Restart {
 /// Lets the old validators decide a block, if enough of them vote.
 fn decide(state: &mut RestartState) {
     let is_voting = |node: &OldValidator| node.is_up && !node.has_left_old_chain;
-    if state.nodes.iter().filter(|node| is_voting(node)).count() < quorum(MEMBERS) {
+    if state
+        .old_validators
+        .iter()
+        .filter(|node| is_voting(node))
+        .count()
+        < quorum(MEMBERS)
+    {
         return;
     }
 
-    for (index, node) in state.nodes.iter_mut().enumerate() {
+    for (index, node) in state.old_validators.iter_mut().enumerate() {
         if is_voting(node) {
             node.has_blocks_above_base = true;
             state.old_epoch_voter_mask |= 1 << index;

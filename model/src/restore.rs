@@ -78,7 +78,7 @@ pub struct RestoreState {
 
 /// One event. Sites are named by their index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Event {
+pub enum RestoreEvent {
     /// A site decides a block. The flag says whether the block revokes a key.
     Decide(usize, bool),
     /// A site archives its blocks.
@@ -93,9 +93,9 @@ pub enum Event {
 
 /// The model, with the broken rule.
 #[derive(Clone, Copy, Debug)]
-pub struct Restore(pub Mutant);
+pub struct RestoreModel(pub Mutant);
 
-impl Restore {
+impl RestoreModel {
     /// Returns the index of the site whose chain a restore continues, and notes in `state` if that
     /// site is not the latest.
     fn choose_source(&self, state: &mut RestoreState) -> Option<usize> {
@@ -109,9 +109,9 @@ impl Restore {
     }
 }
 
-impl Model for Restore {
+impl Model for RestoreModel {
     type State = RestoreState;
-    type Action = Event;
+    type Action = RestoreEvent;
 
     fn init_states(&self) -> Vec<RestoreState> {
         let first = Block {
@@ -124,7 +124,7 @@ impl Model for Restore {
         }]
     }
 
-    fn actions(&self, state: &RestoreState, events: &mut Vec<Event>) {
+    fn actions(&self, state: &RestoreState, events: &mut Vec<RestoreEvent>) {
         for (index, site) in state
             .sites
             .iter()
@@ -133,41 +133,41 @@ impl Model for Restore {
         {
             let head = site.disk_blocks.len();
             if head < MAX_BLOCKS {
-                events.push(Event::Decide(index, false));
+                events.push(RestoreEvent::Decide(index, false));
             }
             // Only block 2 may revoke a key, because it has a restorable height on either side.
             if head == 1 {
-                events.push(Event::Decide(index, true));
+                events.push(RestoreEvent::Decide(index, true));
             }
-            events.push(Event::Archive(index));
-            events.extend((0..=head).map(|kept| Event::Stop(index, kept)));
+            events.push(RestoreEvent::Archive(index));
+            events.extend((0..=head).map(|kept| RestoreEvent::Stop(index, kept)));
         }
 
-        events.push(Event::Start);
+        events.push(RestoreEvent::Start);
         if state.sites.len() < MAX_SITES {
-            events.extend((1..=MAX_BLOCKS).map(Event::Restart));
+            events.extend((1..=MAX_BLOCKS).map(RestoreEvent::Restart));
         }
     }
 
-    fn next_state(&self, last: &RestoreState, event: Event) -> Option<RestoreState> {
+    fn next_state(&self, last: &RestoreState, event: RestoreEvent) -> Option<RestoreState> {
         let mut state = last.clone();
         match event {
-            Event::Decide(index, revokes_key) => {
+            RestoreEvent::Decide(index, revokes_key) => {
                 let epoch = last.sites[index].epoch;
                 state.sites[index]
                     .disk_blocks
                     .push(Block { epoch, revokes_key });
             }
-            Event::Archive(index) => {
+            RestoreEvent::Archive(index) => {
                 let site = &mut state.sites[index];
                 let unarchived = site.disk_blocks.get(site.archived_blocks.len()..)?;
                 site.archived_blocks.extend_from_slice(unarchived);
             }
-            Event::Stop(index, kept) => {
+            RestoreEvent::Stop(index, kept) => {
                 state.sites[index].is_up = false;
                 state.sites[index].disk_blocks.truncate(kept);
             }
-            Event::Start => {
+            RestoreEvent::Start => {
                 let source = self.choose_source(&mut state)?;
                 let site = &mut state.sites[source];
                 if !rules::disks_may_start(
@@ -179,7 +179,7 @@ impl Model for Restore {
                 }
                 site.is_up = true;
             }
-            Event::Restart(height) => {
+            RestoreEvent::Restart(height) => {
                 let source = &last.sites[self.choose_source(&mut state)?];
                 let (kept, dropped) = source.longest_copy().split_at_checked(height)?;
                 let old_site_answers = last.sites.iter().any(|site| site.is_up);

@@ -337,7 +337,7 @@ pub fn adopted(mutant: Mutant, epoch: u8, locks: impl Iterator<Item = Lock>) -> 
         Mutant::LowestRound => comparable.min_by_key(|lock| lock.round),
         _ => comparable.max_by_key(|lock| lock.round),
     };
-    chosen.map(|lock| lock.value)
+    chosen.map(|lock| lock.block)
 }
 
 /// Returns whether the members of a planned record in flight must be sealed as well.
@@ -354,11 +354,11 @@ pub fn takes_directive(mutant: Mutant, promised: u8, ballot: u8) -> bool {
 #[derive(Clone, Copy, Debug)]
 pub struct AcknowledgementCounts {
     /// Members of the new set that have acknowledged.
-    pub new_members: usize,
+    pub acknowledged_new_members: usize,
     /// Members of the new set that have not acknowledged.
-    pub idle_members: usize,
+    pub unacknowledged_new_members: usize,
     /// Members of the old set that have acknowledged.
-    pub old_members: usize,
+    pub acknowledged_old_members: usize,
 }
 
 /// Returns whether a draft has enough acknowledgements to be signed as a record.
@@ -369,12 +369,12 @@ pub struct AcknowledgementCounts {
 pub fn may_sign(mutant: Mutant, acks: AcknowledgementCounts, n: usize) -> bool {
     let live_members = match mutant {
         Mutant::RecordBeforeStaging => return true,
-        Mutant::IdleMembersCount => acks.new_members + acks.idle_members,
-        _ => acks.new_members,
+        Mutant::IdleMembersCount => acks.acknowledged_new_members + acks.unacknowledged_new_members,
+        _ => acks.acknowledged_new_members,
     };
 
     let has_enough_old_members =
-        acks.old_members >= fewest_survivors(n) || mutant == Mutant::AcksOfLearners;
+        acks.acknowledged_old_members >= fewest_survivors(n) || mutant == Mutant::AcksOfLearners;
     live_members >= quorum(n) && has_enough_old_members
 }
 
@@ -433,37 +433,37 @@ pub fn may_be_named(mutant: Mutant, knows_last_ballot: bool) -> bool {
 
 /// What one validator knows about a planned record before it votes for the block with it.
 #[derive(Clone, Copy, Debug)]
-pub struct ChangeFacts {
+pub struct PlannedRecordFacts {
     /// The seats that the record moves.
-    pub seats: SeatChangeCounts,
+    pub seat_changes: SeatChangeCounts,
     /// Each node that gains a seat has accepted it.
-    pub is_accepted: bool,
+    pub are_new_seats_accepted: bool,
     /// The offline keys have replaced the authority that signed the record, and this validator
     /// knows it.
-    pub is_replaced: bool,
+    pub is_signing_authority_replaced: bool,
     /// The record has been known for the change delay.
-    pub has_waited: bool,
+    pub is_change_delay_over: bool,
 }
 
 /// Returns whether a validator votes for a change of seats. The product's own function decides
 /// which changes need no delay.
-pub fn votes_for_change(mutant: Mutant, facts: ChangeFacts) -> bool {
+pub fn votes_for_change(mutant: Mutant, facts: PlannedRecordFacts) -> bool {
     let seats = match mutant {
         Mutant::SilenceNotAsked => SeatChangeCounts {
-            leaving_without_change_delay: facts.seats.leaving_validators,
-            ..facts.seats
+            leaving_without_change_delay: facts.seat_changes.leaving_validators,
+            ..facts.seat_changes
         },
         Mutant::ResizedAtOnce => SeatChangeCounts {
-            joining_validators: facts.seats.leaving_validators,
-            ..facts.seats
+            joining_validators: facts.seat_changes.leaving_validators,
+            ..facts.seat_changes
         },
-        _ => facts.seats,
+        _ => facts.seat_changes,
     };
 
     let is_delay_satisfied =
-        seats.is_immediate() || facts.has_waited || mutant == Mutant::ChangeDelayIgnored;
-    obeys(mutant, facts.is_replaced)
-        && (facts.is_accepted || mutant == Mutant::SeatNotAccepted)
+        seats.is_immediate() || facts.is_change_delay_over || mutant == Mutant::ChangeDelayIgnored;
+    obeys(mutant, facts.is_signing_authority_replaced)
+        && (facts.are_new_seats_accepted || mutant == Mutant::SeatNotAccepted)
         && is_delay_satisfied
 }
 

@@ -26,12 +26,12 @@ pub struct Signer {
     /// The decision on the signer's disk.
     pub stored_decision: Option<Decision>,
     /// For each decision, whether a signature has left the signer.
-    pub has_released_signature: [bool; 2],
+    pub has_released_signature_by_decision: [bool; 2],
 }
 
 /// One event at one signer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Event {
+pub enum SignersEvent {
     /// A new process is asked for a decision. The previous process has ended at an arbitrary point.
     Ask(Decision),
     /// The process writes its decision to the disk.
@@ -42,56 +42,61 @@ pub enum Event {
 
 /// The model: one world, and the broken rule.
 #[derive(Clone, Copy, Debug)]
-pub struct Signers {
+pub struct SignersModel {
     /// Number of keys.
-    pub keys: usize,
+    pub key_count: usize,
     /// Signatures that a decision needs.
-    pub threshold: usize,
+    pub required_signatures: usize,
     /// The broken rule.
     pub mutant: Mutant,
 }
 
-impl Signers {
+impl SignersModel {
     fn count_decisions_made(&self, signers: &[Signer]) -> usize {
         let reaches_threshold = |decision: &Decision| {
             let signatures = signers
                 .iter()
-                .filter(|signer| signer.has_released_signature[*decision]);
-            signatures.count() >= self.threshold
+                .filter(|signer| signer.has_released_signature_by_decision[*decision]);
+            signatures.count() >= self.required_signatures
         };
         (0..2).filter(reaches_threshold).count()
     }
 }
 
-impl Model for Signers {
+impl Model for SignersModel {
     type State = Vec<Signer>;
-    type Action = (usize, Event);
+    type Action = (usize, SignersEvent);
 
     fn init_states(&self) -> Vec<Self::State> {
-        vec![vec![Signer::default(); self.keys]]
+        vec![vec![Signer::default(); self.key_count]]
     }
 
     fn actions(&self, _: &Self::State, actions: &mut Vec<Self::Action>) {
-        let events = [Event::Ask(0), Event::Ask(1), Event::Store, Event::Sign];
-        actions.extend((0..self.keys).flat_map(|index| events.map(|event| (index, event))));
+        let events = [
+            SignersEvent::Ask(0),
+            SignersEvent::Ask(1),
+            SignersEvent::Store,
+            SignersEvent::Sign,
+        ];
+        actions.extend((0..self.key_count).flat_map(|index| events.map(|event| (index, event))));
     }
 
     fn next_state(&self, last: &Self::State, (index, event): Self::Action) -> Option<Self::State> {
         let mut signers = last.clone();
         let signer = &mut signers[index];
         match event {
-            Event::Ask(decision) => {
+            SignersEvent::Ask(decision) => {
                 let has_stored_another = signer
                     .stored_decision
                     .is_some_and(|stored| stored != decision);
                 signer.pending_decision =
                     rules::signer_accepts(self.mutant, has_stored_another).then_some(decision);
             }
-            Event::Store => signer.stored_decision = Some(signer.pending_decision?),
-            Event::Sign => {
+            SignersEvent::Store => signer.stored_decision = Some(signer.pending_decision?),
+            SignersEvent::Sign => {
                 let decision = signer.pending_decision?;
                 let is_stored = signer.stored_decision == Some(decision);
-                signer.has_released_signature[decision] |=
+                signer.has_released_signature_by_decision[decision] |=
                     rules::signature_may_leave(self.mutant, is_stored);
             }
         }

@@ -34,7 +34,7 @@ pub struct Lock {
     /// Round inside that epoch.
     pub round: u8,
     /// The block.
-    pub value: Value,
+    pub block: Value,
 }
 
 /// One node: its disk, its memory, and the messages that it has sent.
@@ -42,11 +42,11 @@ pub struct Lock {
 /// Sent votes never vanish, whatever happens to the node: a node that collected them may still
 /// complete a certificate.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Node(u64);
+pub struct PackedNodeState(u64);
 
 macro_rules! fields {
     ($($(#[$doc:meta])* $get:ident, $set:ident: $shift:literal, $width:literal;)*) => {
-        impl Node {
+        impl PackedNodeState {
             $(
                 $(#[$doc])*
                 pub const fn $get(self) -> u8 {
@@ -104,7 +104,7 @@ fields! {
     met, set_met: 52, 2;
 }
 
-impl Node {
+impl PackedNodeState {
     const fn bits(self, shift: u32, width: u32) -> u8 {
         ((self.0 >> shift) & ((1 << width) - 1)) as u8
     }
@@ -188,7 +188,7 @@ impl Node {
             (value > 0).then_some(Lock {
                 epoch,
                 round,
-                value,
+                block: value,
             })
         })
     }
@@ -199,13 +199,13 @@ impl Node {
         Some(Lock {
             epoch: code / 4,
             round: code / 2 % 2,
-            value: code % 2 + 1,
+            block: code % 2 + 1,
         })
     }
 
     /// Writes a lock into the node's statement.
-    pub fn state_lock(&mut self, lock: Option<Lock>) {
-        let code = |lock: Lock| 1 + 4 * lock.epoch + 2 * lock.round + (lock.value - 1);
+    pub fn set_stated_lock(&mut self, lock: Option<Lock>) {
+        let code = |lock: Lock| 1 + 4 * lock.epoch + 2 * lock.round + (lock.block - 1);
         self.set_said_lock(lock.map_or(0, code));
     }
 
@@ -234,20 +234,20 @@ impl Node {
         }
 
         if let Some(lock) = self.stated_lock() {
-            self.state_lock(Some(Lock {
-                value: other_block(lock.value),
+            self.set_stated_lock(Some(Lock {
+                block: other_block(lock.block),
                 ..lock
             }));
         }
     }
 }
 
-impl fmt::Debug for Node {
+impl fmt::Debug for PackedNodeState {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "e{}", self.epoch())?;
         for epoch in [0, 1] {
             if let Some(lock) = self.lock(epoch) {
-                write!(out, " lock e{epoch} r{} b{}", lock.round, lock.value)?;
+                write!(out, " lock e{epoch} r{} b{}", lock.round, lock.block)?;
             }
         }
 
@@ -280,58 +280,58 @@ const fn other_block(value: Value) -> Value {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Draft {
     /// The number of the new epoch; 0 where there is no draft.
-    pub number: u8,
+    pub new_epoch: u8,
     /// The epoch that the draft succeeds.
-    pub succeeds: u8,
+    pub previous_epoch: u8,
     /// The block at the first height, final or adopted.
-    pub first: Value,
+    pub block_at_first_height: Value,
     /// The block at the second height, final or adopted.
-    pub second: Value,
+    pub block_at_second_height: Value,
     /// The last block of the handover is final by the record, not by a certificate.
-    pub adopted: bool,
+    pub is_last_block_adopted: bool,
     /// The ballot of the original draft, of which this one may be a copy.
-    pub root: u8,
+    pub original_ballot: u8,
 }
 
 /// A state of the whole model.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct State {
+pub struct RecoveryModelState {
     /// Members of epoch 0 first, then learners.
-    pub nodes: [Node; MAX_NODES],
+    pub nodes: [PackedNodeState; MAX_NODES],
     /// The one block that a quorum prevoted, per epoch and round.
-    pub polka: [[Value; 2]; 2],
+    pub polka_by_epoch_and_round: [[Value; 2]; 2],
     /// Drafts by their ballot, minus one.
     pub drafts: [Draft; MAX_BALLOTS],
     /// Ballots whose draft is signed as a record, one bit each.
-    pub signed: u8,
+    pub signed_ballot_mask: u8,
     /// The current ballot of each registry; 0 before its first.
-    pub current: [u8; 2],
+    pub current_ballot_by_registry: [u8; 2],
     /// Registries with a ballot that the lease has named, one bit each.
-    pub named: u8,
+    pub lease_named_registry_mask: u8,
     /// The quorum of epoch 0 was unreachable once.
-    pub quorum_was_lost: bool,
+    pub was_quorum_lost: bool,
     /// A node sealed although too few nodes were reachable for a quorum of the new set.
-    pub sealed_in_vain: bool,
+    pub has_sealed_in_vain: bool,
     /// A property was violated when votes of an old epoch were dropped.
-    pub broken: bool,
+    pub had_conflicting_votes: bool,
     /// A sealed node's chain was extended by a certificate.
-    pub extended_after_seal: bool,
+    pub was_extended_after_seal: bool,
     /// Wipes and rollbacks that may still happen.
-    pub accidents: u8,
+    pub remaining_wipes_and_rollbacks: u8,
     /// The number of learners that have caught up, in the worlds that count them.
-    pub synced: u8,
+    pub synced_learner_count: u8,
     /// Progress of the last ballot when the registry crashed: 1 no draft, 2 a draft, 3 a staged
     /// draft; 0 if the registry did not crash.
-    pub crashed_with: u8,
+    pub ballot_progress_at_crash: u8,
     /// The end index, exclusive, of each group of interchangeable nodes in `nodes`.
-    pub group_ends: [u8; 4],
+    pub symmetry_group_ends: [u8; 4],
     /// The two blocks are interchangeable.
-    pub are_values_interchangeable: bool,
+    pub are_blocks_interchangeable: bool,
 }
 
 /// Implemented by hand, for speed: a few 64-bit integers instead of sixty single bytes. Fields that
 /// never change in a model are left out.
-impl Hash for State {
+impl Hash for RecoveryModelState {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         let mut words = [0u64; MAX_NODES + 2];
         for (word, node) in words.iter_mut().zip(self.nodes) {
@@ -342,30 +342,30 @@ impl Hash for State {
             unreachable!("two words are left")
         };
         for draft in self.drafts {
-            let word = u64::from(draft.number)
-                | u64::from(draft.succeeds) << 2
-                | u64::from(draft.first) << 4
-                | u64::from(draft.second) << 6
-                | u64::from(draft.adopted) << 8
-                | u64::from(draft.root) << 9;
+            let word = u64::from(draft.new_epoch)
+                | u64::from(draft.previous_epoch) << 2
+                | u64::from(draft.block_at_first_height) << 4
+                | u64::from(draft.block_at_second_height) << 6
+                | u64::from(draft.is_last_block_adopted) << 8
+                | u64::from(draft.original_ballot) << 9;
             *drafts = *drafts << 16 | word;
         }
 
         for field in [
-            self.signed,
-            self.current[0],
-            self.current[1],
-            self.named,
-            self.accidents,
-            self.synced,
-            self.crashed_with,
-            u8::from(self.quorum_was_lost),
-            u8::from(self.sealed_in_vain),
-            u8::from(self.extended_after_seal) | u8::from(self.broken) << 1,
+            self.signed_ballot_mask,
+            self.current_ballot_by_registry[0],
+            self.current_ballot_by_registry[1],
+            self.lease_named_registry_mask,
+            self.remaining_wipes_and_rollbacks,
+            self.synced_learner_count,
+            self.ballot_progress_at_crash,
+            u8::from(self.was_quorum_lost),
+            u8::from(self.has_sealed_in_vain),
+            u8::from(self.was_extended_after_seal) | u8::from(self.had_conflicting_votes) << 1,
         ] {
             *rest = *rest << 4 | u64::from(field);
         }
-        for polka in self.polka.as_flattened() {
+        for polka in self.polka_by_epoch_and_round.as_flattened() {
             *rest = *rest << 2 | u64::from(*polka);
         }
 
@@ -375,11 +375,11 @@ impl Hash for State {
     }
 }
 
-impl State {
+impl RecoveryModelState {
     /// Returns the state with each group of interchangeable nodes sorted.
     fn sorted(mut self) -> Self {
         let mut start = 0;
-        for end in self.group_ends {
+        for end in self.symmetry_group_ends {
             let end = usize::from(end);
             if end > start {
                 self.nodes[start..end].sort_unstable();
@@ -390,10 +390,10 @@ impl State {
     }
 }
 
-impl Representative for State {
+impl Representative for RecoveryModelState {
     fn representative(&self) -> Self {
         let sorted = self.clone().sorted();
-        if !self.are_values_interchangeable {
+        if !self.are_blocks_interchangeable {
             return sorted;
         }
 
@@ -402,12 +402,12 @@ impl Representative for State {
         for node in &mut mirrored.nodes {
             node.exchange_values();
         }
-        for polka in mirrored.polka.as_flattened_mut() {
+        for polka in mirrored.polka_by_epoch_and_round.as_flattened_mut() {
             *polka = other_block(*polka);
         }
         for draft in &mut mirrored.drafts {
-            draft.first = other_block(draft.first);
-            draft.second = other_block(draft.second);
+            draft.block_at_first_height = other_block(draft.block_at_first_height);
+            draft.block_at_second_height = other_block(draft.block_at_second_height);
         }
 
         sorted.min(mirrored.sorted())

@@ -11,7 +11,7 @@
 //!   judgement ([`rules::votes_for_change`]). The thief's nodes vote for the thief's changes, and
 //!   for nothing else.
 //! * **Silence** is seen at once by every node that is not cut off. Rounds and locks are left to
-//!   [`Recovery`](crate::Recovery).
+//!   [`RecoveryModel`](crate::RecoveryModel).
 //! * **Time.** The change delay ends only after all living validators have met the successor of the
 //!   stolen key: the delay is there for that.
 //! * **A lost quorum** is replaced under the condition `s + q > n`, by the registry or by the
@@ -23,7 +23,7 @@
 //! # The limit that it shows
 //!
 //! Each failure gives the thief a seat. Once he holds more seats than the chain tolerates byzantine
-//! validators, he can take the others when one more validator is silent ([`Ending::Overrun`]). The
+//! validators, he can take the others when one more validator is silent ([`TheftEnding::Overrun`]). The
 //! holders of the offline keys must appoint a successor before that.
 //!
 //! Not modelled: two groups of holders (see [`signers`](crate::signers)), and starts, ballots and
@@ -35,117 +35,117 @@ mod moves;
 use axolotl_common::QuorumRule;
 
 pub use self::{
-    explore::{Exploration, explore},
-    moves::{Move, PlannedChange, Signer},
+    explore::{TheftExploration, explore},
+    moves::{PlannedChange, TheftMove, ValidatorChangeSigner},
 };
 use crate::rules::Mutant;
 
 /// Bounds of one world.
 #[derive(Clone, Copy, Debug)]
-pub struct TheftWorld {
+pub struct TheftBounds {
     /// Name in the output.
     pub name: &'static str,
     /// Validators at the start.
-    pub members: usize,
+    pub initial_member_count: usize,
     /// The quorum rule of the genesis.
-    pub quorum: QuorumRule,
+    pub quorum_rule: QuorumRule,
     /// The genesis names offline keys. Without them the thief's changes of the validators are
     /// legitimate, so only forced records are tried.
-    pub offline_keys: bool,
+    pub has_offline_keys: bool,
     /// Failures of nodes, at any moment.
-    pub failures: u8,
+    pub max_failures: u8,
     /// Failed nodes that come back.
-    pub restarts: u8,
+    pub max_restarts: u8,
     /// How often a validator may be cut off from all others. A validator that is cut off comes
     /// back.
-    pub cuts: u8,
+    pub max_cuts: u8,
 }
 
 /// Nodes that have caught up and hold no seat at the start: one for each of two failures.
 pub const SPARES: usize = 2;
 
 /// Four validators, of which two fail and one is cut off.
-pub const FOUR: TheftWorld = TheftWorld {
+pub const FOUR: TheftBounds = TheftBounds {
     name: "stolen authority, n = 4",
-    members: 4,
-    quorum: QuorumRule::Byzantine,
-    offline_keys: true,
-    failures: 2,
-    restarts: 1,
-    cuts: 1,
+    initial_member_count: 4,
+    quorum_rule: QuorumRule::Byzantine,
+    has_offline_keys: true,
+    max_failures: 2,
+    max_restarts: 1,
+    max_cuts: 1,
 };
 
 /// One validator, which cannot be replaced.
-pub const ONE: TheftWorld = TheftWorld {
+pub const ONE: TheftBounds = TheftBounds {
     name: "stolen authority, n = 1",
-    members: 1,
-    failures: 0,
-    cuts: 0,
+    initial_member_count: 1,
+    max_failures: 0,
+    max_cuts: 0,
     ..FOUR
 };
 
 /// Two validators, of which one fails.
-pub const TWO: TheftWorld = TheftWorld {
+pub const TWO: TheftBounds = TheftBounds {
     name: "stolen authority, n = 2",
-    members: 2,
-    failures: 1,
+    initial_member_count: 2,
+    max_failures: 1,
     ..ONE
 };
 
 /// Three validators, of which two fail.
-pub const THREE: TheftWorld = TheftWorld {
+pub const THREE: TheftBounds = TheftBounds {
     name: "stolen authority, n = 3",
-    members: 3,
-    failures: 2,
+    initial_member_count: 3,
+    max_failures: 2,
     ..ONE
 };
 
 /// Two validators under the majority rule.
-pub const MAJORITY_OF_TWO: TheftWorld = TheftWorld {
+pub const MAJORITY_OF_TWO: TheftBounds = TheftBounds {
     name: "stolen authority, majority of 2",
-    quorum: QuorumRule::Majority,
+    quorum_rule: QuorumRule::Majority,
     ..TWO
 };
 
 /// Three validators under the majority rule, of which one fails: a second failure at once leaves
 /// too few survivors.
-pub const MAJORITY_OF_THREE: TheftWorld = TheftWorld {
+pub const MAJORITY_OF_THREE: TheftBounds = TheftBounds {
     name: "stolen authority, majority of 3",
-    quorum: QuorumRule::Majority,
-    failures: 1,
+    quorum_rule: QuorumRule::Majority,
+    max_failures: 1,
     ..THREE
 };
 
 /// Three validators under the majority rule, of which a quorum is cut off, and returns after its
 /// loss was accepted.
-pub const RETURNING_QUORUM: TheftWorld = TheftWorld {
+pub const RETURNING_QUORUM: TheftBounds = TheftBounds {
     name: "stolen authority, a quorum returns",
-    failures: 0,
-    cuts: 2,
+    max_failures: 0,
+    max_cuts: 2,
     ..MAJORITY_OF_THREE
 };
 
 /// Four validators under the majority rule.
-pub const MAJORITY_OF_FOUR: TheftWorld = TheftWorld {
+pub const MAJORITY_OF_FOUR: TheftBounds = TheftBounds {
     name: "stolen authority, majority of 4",
-    quorum: QuorumRule::Majority,
-    cuts: 0,
+    quorum_rule: QuorumRule::Majority,
+    max_cuts: 0,
     ..FOUR
 };
 
 /// Forced records where the genesis names no offline keys. Nobody is cut off here: a thief could
 /// continue from a forced record with a validator that hears no quorum, and only offline keys
 /// prevent that.
-pub const WITHOUT_OFFLINE_KEYS: TheftWorld = TheftWorld {
+pub const WITHOUT_OFFLINE_KEYS: TheftBounds = TheftBounds {
     name: "stolen authority, no offline keys",
-    offline_keys: false,
-    cuts: 0,
+    has_offline_keys: false,
+    max_cuts: 0,
     ..FOUR
 };
 
 /// Whether a node runs and is heard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Contact {
+pub enum NodeConnectivity {
     /// The node runs, and hears the others.
     #[default]
     Connected,
@@ -161,20 +161,20 @@ pub struct HonestNode {
     /// The node holds a seat.
     pub is_member: bool,
     /// Whether the node runs, and whether the others hear it.
-    pub contact: Contact,
+    pub connectivity: NodeConnectivity,
     /// The node lacks the newest change of the validators.
-    pub is_behind: bool,
+    pub lacks_newest_validator_change: bool,
     /// The node obeys only the successor of the stolen key.
     pub obeys_successor: bool,
     /// The node held a seat before, and lost it.
     pub has_lost_seat: bool,
     /// Whether the node's chain contradicts a forced record.
-    pub conflict: Conflict,
+    pub forced_record_reaction: ForcedRecordReaction,
 }
 
 /// How a node has reacted to a forced record that abandons blocks of its chain.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Conflict {
+pub enum ForcedRecordReaction {
     /// The node holds no abandoned blocks.
     #[default]
     None,
@@ -189,18 +189,22 @@ pub enum Conflict {
 impl HonestNode {
     /// Returns whether the others receive votes of the node.
     pub fn votes(self) -> bool {
-        self.is_member && self.contact == Contact::Connected && !self.is_behind
+        self.is_member
+            && self.connectivity == NodeConnectivity::Connected
+            && !self.lacks_newest_validator_change
     }
 
     /// Returns whether the registry may give the node a seat.
     pub fn is_spare(self) -> bool {
-        !self.is_member && self.contact == Contact::Connected && !self.is_behind
+        !self.is_member
+            && self.connectivity == NodeConnectivity::Connected
+            && !self.lacks_newest_validator_change
     }
 }
 
-/// Why a history ends. All but [`Ending::Overrun`] are violations.
+/// Why a history ends. All but [`TheftEnding::Overrun`] are violations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Ending {
+pub enum TheftEnding {
     /// A validator that votes lost its seat by the authority's signature alone.
     SeatTaken,
     /// The number of validators changed by the authority's signature alone.
@@ -228,7 +232,7 @@ pub struct TheftState {
     /// Seats of the thief's nodes.
     pub stolen_seats: usize,
     /// Seats of keys that belong to no node.
-    pub dead_seats: usize,
+    pub nodeless_seats: usize,
     /// The holders of the offline keys have appointed a successor.
     pub is_successor_appointed: bool,
     /// A record of the successor is in force.
@@ -236,7 +240,7 @@ pub struct TheftState {
     /// The change delay of the thief's first records is over.
     pub is_change_delay_over: bool,
     /// The record in force has the highest possible number, so no record can follow it.
-    pub are_numbers_exhausted: bool,
+    pub are_epoch_numbers_exhausted: bool,
     /// Failures that may still happen.
     pub remaining_failures: u8,
     /// Restarts that may still happen.
@@ -244,14 +248,14 @@ pub struct TheftState {
     /// Cuts that may still happen.
     pub remaining_cuts: u8,
     /// Why the history ends here.
-    pub end: Option<Ending>,
+    pub ending: Option<TheftEnding>,
 }
 
 impl TheftState {
     /// Returns the number of seats.
     pub fn seat_count(&self) -> usize {
         let members = self.honest_nodes.iter().filter(|node| node.is_member);
-        members.count() + self.stolen_seats + self.dead_seats
+        members.count() + self.stolen_seats + self.nodeless_seats
     }
 
     /// Returns the number of honest validators whose votes arrive.
@@ -270,38 +274,39 @@ impl TheftState {
 
 /// The model: one world, and the broken rule.
 #[derive(Clone, Copy, Debug)]
-pub struct Theft {
+pub struct TheftModel {
     /// The world.
-    pub world: TheftWorld,
+    pub bounds: TheftBounds,
     /// The broken rule.
     pub mutant: Mutant,
 }
 
-impl Theft {
+impl TheftModel {
     /// Returns the state before anything happened.
     pub fn start(&self) -> TheftState {
-        let nodes = (0..self.world.members + SPARES).map(|index| HonestNode {
-            is_member: index < self.world.members,
+        let nodes = (0..self.bounds.initial_member_count + SPARES).map(|index| HonestNode {
+            is_member: index < self.bounds.initial_member_count,
             ..HonestNode::default()
         });
         TheftState {
             honest_nodes: nodes.collect(),
             stolen_seats: 0,
-            dead_seats: 0,
+            nodeless_seats: 0,
             is_successor_appointed: false,
             is_successor_record_in_force: false,
             is_change_delay_over: false,
-            are_numbers_exhausted: false,
-            remaining_failures: self.world.failures,
-            remaining_restarts: self.world.restarts,
-            remaining_cuts: self.world.cuts,
-            end: None,
+            are_epoch_numbers_exhausted: false,
+            remaining_failures: self.bounds.max_failures,
+            remaining_restarts: self.bounds.max_restarts,
+            remaining_cuts: self.bounds.max_cuts,
+            ending: None,
         }
     }
 
     /// Returns whether the chain has as many validators as at the start, and all of them are honest
     /// and vote.
-    pub fn is_whole(&self, chain: &TheftState) -> bool {
-        chain.voting_count() == self.world.members && chain.seat_count() == self.world.members
+    pub fn is_fully_healed(&self, chain: &TheftState) -> bool {
+        chain.voting_count() == self.bounds.initial_member_count
+            && chain.seat_count() == self.bounds.initial_member_count
     }
 }

@@ -10,7 +10,7 @@
 //! heartbeats cross every path that works. The chain is idle, so a block may come at any time, but
 //! is required only after a missed heartbeat.
 //!
-//! Not modelled: a witness that lies, and what follows a seal (see [`Recovery`](crate::Recovery)).
+//! Not modelled: a witness that lies, and what follows a seal (see [`RecoveryModel`](crate::RecoveryModel)).
 
 use stateright::{Model, Property};
 
@@ -39,7 +39,7 @@ const LINKS_OF_QUORUMS: [&[usize]; 4] = [&[0, 1, 3], &[0, 2, 4], &[1, 2], &[3, 4
 
 /// The path between two members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Link {
+pub enum MemberLinkState {
     /// Connected.
     Up,
     /// Nothing arrives.
@@ -60,7 +60,7 @@ pub enum Link {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct VetoState {
     /// The connections.
-    pub links: [Link; 5],
+    pub links: [MemberLinkState; 5],
     /// Whether the witness is sealed.
     pub is_witness_sealed: bool,
     /// For each of the two others, whether the witness's last heartbeat reported its exit.
@@ -72,7 +72,7 @@ pub struct VetoState {
     /// Ticks since the node really heard a quorum that may vote.
     pub ticks_since_real_contact: u8,
     /// Whether, at the last tick, every quorum had a connection that was refused.
-    pub was_split: bool,
+    pub was_every_quorum_split: bool,
     /// Whether the last tick had a quorum and a missed heartbeat, but no block.
     pub was_failure_overlooked: bool,
 }
@@ -81,7 +81,7 @@ pub struct VetoState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VetoEvent {
     /// A connection changes.
-    Change(usize, Link),
+    Change(usize, MemberLinkState),
     /// A tick passes.
     Tick {
         /// Whether an empty block is due anyway.
@@ -91,17 +91,19 @@ pub enum VetoEvent {
 
 /// The model, with the broken rule.
 #[derive(Clone, Copy, Debug)]
-pub struct SealVeto(pub Mutant);
+pub struct SealVetoModel(pub Mutant);
 
-impl SealVeto {
+impl SealVetoModel {
     /// Returns whether a member takes this state of a connection as the exit of its peer.
-    fn is_exit(self, link: Link) -> bool {
+    fn is_exit(self, link: MemberLinkState) -> bool {
         match link {
-            Link::Up => false,
-            Link::Refused => true,
-            Link::Silent => self.0 == Mutant::SilenceIsExit,
-            Link::Closing | Link::Closed => self.0 == Mutant::ExitsAtOnce,
-            Link::Relayed | Link::RelaySilent => self.0 == Mutant::RelayedCountsAsExited,
+            MemberLinkState::Up => false,
+            MemberLinkState::Refused => true,
+            MemberLinkState::Silent => self.0 == Mutant::SilenceIsExit,
+            MemberLinkState::Closing | MemberLinkState::Closed => self.0 == Mutant::ExitsAtOnce,
+            MemberLinkState::Relayed | MemberLinkState::RelaySilent => {
+                self.0 == Mutant::RelayedCountsAsExited
+            }
         }
     }
 
@@ -114,7 +116,7 @@ impl SealVeto {
         };
 
         let hears_witness =
-            state.links[NODE_TO_WITNESS] == Link::Up || self.0 == Mutant::StaleWitness;
+            state.links[NODE_TO_WITNESS] == MemberLinkState::Up || self.0 == Mutant::StaleWitness;
         let witness_agrees = |other: usize| {
             (hears_witness && state.exits_reported_by_witness[other])
                 || self.0 == Mutant::LoneWitness
@@ -146,8 +148,8 @@ impl SealVeto {
     /// Returns the state one tick later.
     fn tick(self, last: &VetoState, is_block_due: bool) -> VetoState {
         let links = last.links.map(|link| match link {
-            Link::Closing => Link::Closed,
-            Link::Closed => Link::Refused,
+            MemberLinkState::Closing => MemberLinkState::Closed,
+            MemberLinkState::Closed => MemberLinkState::Refused,
             link => link,
         });
 
@@ -175,27 +177,27 @@ impl SealVeto {
         let has_refused_link = |needed_links: &&[usize]| {
             needed_links
                 .iter()
-                .any(|index| links[*index] == Link::Refused)
+                .any(|index| links[*index] == MemberLinkState::Refused)
         };
         VetoState {
             links,
             is_witness_sealed: last.is_witness_sealed,
             exits_reported_by_witness: match links[NODE_TO_WITNESS] {
-                Link::Up => WITNESS_TO_OTHERS.map(|index| self.is_exit(links[index])),
+                MemberLinkState::Up => WITNESS_TO_OTHERS.map(|index| self.is_exit(links[index])),
                 _ if self.0 == Mutant::StaleWitness => last.exits_reported_by_witness,
                 _ => [false; 2],
             },
             ticks_since_block: advance(decides_block, last.ticks_since_block),
             ticks_since_believed_contact: advance(has_contact, last.ticks_since_believed_contact),
             ticks_since_real_contact: advance(hears_voting_quorum, last.ticks_since_real_contact),
-            was_split: LINKS_OF_QUORUMS.iter().all(has_refused_link),
+            was_every_quorum_split: LINKS_OF_QUORUMS.iter().all(has_refused_link),
             was_failure_overlooked: hears_voting_quorum && is_heartbeat_missed && !decides_block,
         }
     }
 }
 
-fn is_heard(link: Link) -> bool {
-    matches!(link, Link::Up | Link::Relayed)
+fn is_heard(link: MemberLinkState) -> bool {
+    matches!(link, MemberLinkState::Up | MemberLinkState::Relayed)
 }
 
 /// Returns whether the node hears a quorum, itself included.
@@ -208,19 +210,19 @@ fn hears_quorum(state: &VetoState, witness_counts: bool) -> bool {
     1 + others + usize::from(witness) >= quorum(MEMBERS)
 }
 
-impl Model for SealVeto {
+impl Model for SealVetoModel {
     type State = VetoState;
     type Action = VetoEvent;
 
     fn init_states(&self) -> Vec<VetoState> {
         let state = |is_witness_sealed| VetoState {
-            links: [Link::Up; 5],
+            links: [MemberLinkState::Up; 5],
             is_witness_sealed,
             exits_reported_by_witness: [false; 2],
             ticks_since_block: 0,
             ticks_since_believed_contact: 0,
             ticks_since_real_contact: 0,
-            was_split: false,
+            was_every_quorum_split: false,
             was_failure_overlooked: false,
         };
         vec![state(false), state(true)]
@@ -232,12 +234,14 @@ impl Model for SealVeto {
         for (index, link) in state.links.into_iter().enumerate() {
             // Two cases are left out because they make no difference: how the connection to the
             // witness ends, and relays on the witness's connections as well as on the node's.
-            let next: &[Link] = match link {
-                Link::Up if index == NODE_TO_WITNESS => &[Link::Silent],
-                Link::Up => &[Link::Silent, Link::Closing],
-                Link::Refused if NODE_TO_OTHERS.contains(&index) => &[Link::Up, Link::Relayed],
-                Link::Relayed => &[Link::Up, Link::RelaySilent],
-                _ => &[Link::Up],
+            let next: &[MemberLinkState] = match link {
+                MemberLinkState::Up if index == NODE_TO_WITNESS => &[MemberLinkState::Silent],
+                MemberLinkState::Up => &[MemberLinkState::Silent, MemberLinkState::Closing],
+                MemberLinkState::Refused if NODE_TO_OTHERS.contains(&index) => {
+                    &[MemberLinkState::Up, MemberLinkState::Relayed]
+                }
+                MemberLinkState::Relayed => &[MemberLinkState::Up, MemberLinkState::RelaySilent],
+                _ => &[MemberLinkState::Up],
             };
             events.extend(next.iter().map(|link| VetoEvent::Change(index, *link)));
         }
@@ -259,7 +263,7 @@ impl Model for SealVeto {
             Property::<Self>::always(NO_EARLY_SEAL, |model, state| {
                 !model.would_seal(state)
                     || state.ticks_since_real_contact == FULL_VETO_TICKS
-                    || state.was_split
+                    || state.was_every_quorum_split
             }),
             Property::<Self>::always(VETO_ENDS, |model, state| {
                 state.ticks_since_real_contact < FULL_VETO_TICKS

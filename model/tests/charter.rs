@@ -2,17 +2,17 @@
 
 use axolotl_model::{
     charter::{
-        appointment::{Appointments, NO_USURPER},
-        handover::{Handover, ONE_RECORD},
-        split::{NO_FORK, NO_LOSS, Split},
+        appointment::{AppointmentModel, NO_USURPER},
+        handover::{ONE_RECORD, RegistryHandoverModel},
+        split::{CharterSplitModel, NO_FORK, NO_LOSS},
     },
     rules::Mutant,
 };
 use stateright::{Checker, Model};
 
 #[test]
-fn only_the_current_owners_appoint() {
-    Appointments(Mutant::None)
+fn only_the_current_chain_owners_can_appoint_a_new_registry_key() {
+    AppointmentModel(Mutant::None)
         .checker()
         .spawn_bfs()
         .join()
@@ -24,7 +24,7 @@ fn only_the_current_owners_appoint() {
         Mutant::AppointmentNeverLapses,
     ] {
         assert!(
-            Appointments(mutant)
+            AppointmentModel(mutant)
                 .checker()
                 .spawn_bfs()
                 .join()
@@ -36,8 +36,8 @@ fn only_the_current_owners_appoint() {
 }
 
 #[test]
-fn two_authorities_complete_one_recovery_record() {
-    Handover(Mutant::None)
+fn an_old_and_a_newly_appointed_registry_complete_at_most_one_recovery_record() {
+    RegistryHandoverModel(Mutant::None)
         .checker()
         .spawn_bfs()
         .join()
@@ -48,7 +48,7 @@ fn two_authorities_complete_one_recovery_record() {
         Mutant::AppointmentLapsesEarly,
     ] {
         assert!(
-            Handover(mutant)
+            RegistryHandoverModel(mutant)
                 .checker()
                 .spawn_bfs()
                 .join()
@@ -60,8 +60,16 @@ fn two_authorities_complete_one_recovery_record() {
 }
 
 #[test]
-fn under_the_byzantine_fault_model_the_operator_completes_at_most_one_draft() {
-    let check = |n, mutant| Split { n, mutant }.checker().spawn_bfs().join();
+fn under_the_byzantine_fault_model_at_most_one_of_two_rival_recoveries_completes() {
+    let check = |n, mutant| {
+        CharterSplitModel {
+            validator_count: n,
+            mutant,
+        }
+        .checker()
+        .spawn_bfs()
+        .join()
+    };
     for n in 1..=10 {
         check(n, Mutant::None).assert_properties();
     }

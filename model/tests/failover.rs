@@ -3,9 +3,9 @@
 use std::{env, fmt::Debug};
 
 use axolotl_model::{
-    failover::{Failover, ONE_RECORD, Restores},
+    failover::{EtcdRestoreScenario, FailoverModel, ONE_RECORD},
     late_calls::{
-        GENERATIONS_GROW, KEPT_DATA_EXISTS, LateCalls, NODE_IS_RESTARTED, NOTHING_IS_LEFT,
+        GENERATIONS_GROW, KEPT_DATA_EXISTS, LateCallsModel, NODE_IS_RESTARTED, NOTHING_IS_LEFT,
         VALIDATOR_IS_KEPT,
     },
     rules::Mutant,
@@ -26,10 +26,10 @@ where
 }
 
 /// Checks that the chain forks, and prints how.
-fn forks(restores: Restores, mutant: Mutant) {
-    let builder = Failover {
-        terms: TERMS,
-        restores,
+fn forks(restores: EtcdRestoreScenario, mutant: Mutant) {
+    let builder = FailoverModel {
+        max_terms: TERMS,
+        restore_scenario: restores,
         mutant,
     }
     .checker();
@@ -43,22 +43,22 @@ fn forks(restores: Restores, mutant: Mutant) {
 /// The histories without a restore are among these.
 #[test]
 fn replicas_sign_one_record_through_failovers_and_a_restore() {
-    let model = Failover {
-        terms: TERMS + u8::from(env::var_os("AXOLOTL_MODEL_LARGE").is_some()),
-        restores: Restores::Noticeable,
+    let model = FailoverModel {
+        max_terms: TERMS + u8::from(env::var_os("AXOLOTL_MODEL_LARGE").is_some()),
+        restore_scenario: EtcdRestoreScenario::Noticeable,
         mutant: Mutant::None,
     };
     holds(&model.checker().spawn_dfs().join());
 }
 
 #[test]
-fn a_restore_that_no_witness_can_notice_forks_the_chain() {
-    forks(Restores::Any, Mutant::None);
+fn a_restore_of_etcd_that_no_registry_replica_can_notice_forks_the_chain() {
+    forks(EtcdRestoreScenario::Any, Mutant::None);
 }
 
 #[test]
-fn each_broken_rule_of_the_shared_store_is_caught() {
-    forks(Restores::Never, Mutant::DeposedLeaderWrites);
+fn disabling_any_safety_rule_of_the_replicas_shared_store_forks_the_chain() {
+    forks(EtcdRestoreScenario::Never, Mutant::DeposedLeaderWrites);
     for mutant in [
         Mutant::RollbackIgnored,
         Mutant::UnwitnessedLeaseTrusted,
@@ -66,17 +66,17 @@ fn each_broken_rule_of_the_shared_store_is_caught() {
         Mutant::UnwitnessedRecoveryResumed,
         Mutant::LeaderLeaseIgnored,
     ] {
-        forks(Restores::Noticeable, mutant);
+        forks(EtcdRestoreScenario::Noticeable, mutant);
     }
 }
 
 #[test]
-fn a_late_call_does_no_lasting_harm() {
-    holds(&LateCalls(Mutant::None).checker().spawn_bfs().join());
+fn a_delayed_node_operation_of_a_deposed_registry_replica_does_no_lasting_harm() {
+    holds(&LateCallsModel(Mutant::None).checker().spawn_bfs().join());
 }
 
 #[test]
-fn each_broken_rule_of_late_calls_is_caught() {
+fn disabling_any_guard_against_delayed_operations_of_a_deposed_replica_is_caught() {
     for (mutant, property) in [
         (Mutant::RemovalRevoked, VALIDATOR_IS_KEPT),
         (Mutant::SeatedNodeRemoved, VALIDATOR_IS_KEPT),
@@ -85,7 +85,7 @@ fn each_broken_rule_of_late_calls_is_caught() {
         (Mutant::StaleInstanceAdopted, GENERATIONS_GROW),
         (Mutant::StrayDataLeft, NOTHING_IS_LEFT),
     ] {
-        let checker = LateCalls(mutant).checker().spawn_bfs().join();
+        let checker = LateCallsModel(mutant).checker().spawn_bfs().join();
         let history = checker.assert_any_discovery(property).into_actions();
         println!("{mutant:?} breaks \"{property}\": {history:?}");
     }

@@ -1,14 +1,14 @@
 //! Motions against a registry that cheats: every sequence of records, and each rule broken on purpose.
 
 use axolotl_model::{
-    motions::{Motions, NOT_AFTER_EXPIRY, NOT_AFTER_WITHDRAWAL, ONCE, ONLY_THE_MOTION},
+    motions::{MotionsModel, NOT_AFTER_EXPIRY, NOT_AFTER_WITHDRAWAL, ONCE, ONLY_THE_MOTION},
     rules::Mutant,
 };
 use stateright::{Checker, Model};
 
 #[test]
-fn approvals_outlast_swaps_and_are_used_only_once_for_their_motion() {
-    let model = Motions {
+fn owner_approvals_survive_validator_replacements_and_enact_only_the_approved_change_once() {
+    let model = MotionsModel {
         mutant: Mutant::None,
     };
     let checker = model.checker().spawn_bfs().join();
@@ -18,7 +18,7 @@ fn approvals_outlast_swaps_and_are_used_only_once_for_their_motion() {
 }
 
 #[test]
-fn each_rule_of_motions_is_needed() {
+fn disabling_any_safety_rule_lets_the_registry_misuse_a_change_that_owners_approved() {
     for (mutant, property) in [
         (Mutant::MotionKeepsGovernance, ONCE),
         (Mutant::RestartKeepsGovernance, ONCE),
@@ -29,7 +29,7 @@ fn each_rule_of_motions_is_needed() {
         (Mutant::MotionMovesSeats, ONLY_THE_MOTION),
         (Mutant::MotionBarsAnybody, ONLY_THE_MOTION),
     ] {
-        let checker = Motions { mutant }.checker().spawn_bfs().join();
+        let checker = MotionsModel { mutant }.checker().spawn_bfs().join();
         let history = checker.discovery(property).map(|path| path.into_actions());
         println!("{mutant:?}: {history:?}");
         assert!(

@@ -1,14 +1,14 @@
 //! Owned seats against the authority key and one owner key: every sequence of records, and each rule broken on purpose.
 
 use axolotl_model::{
-    owners::{NO_VACANCY, ONE_SEAT, Owners},
+    owners::{NO_VACANCY, ONE_SEAT, OwnersModel},
     rules::Mutant,
 };
 use stateright::{Checker, Model};
 
 #[test]
-fn the_authority_with_one_owner_gains_no_second_seat() {
-    let model = Owners {
+fn the_registry_key_and_one_owner_key_together_cannot_control_a_second_validator() {
+    let model = OwnersModel {
         mutant: Mutant::None,
     };
     let checker = model.checker().spawn_bfs().join();
@@ -30,7 +30,7 @@ fn each_rule_is_needed() {
         Mutant::RevocationDropped,
         Mutant::OwnersDropped,
     ] {
-        let checker = Owners { mutant }.checker().spawn_bfs().join();
+        let checker = OwnersModel { mutant }.checker().spawn_bfs().join();
         let history = checker.discovery(ONE_SEAT).map(|path| path.into_actions());
         println!("{mutant:?}: {history:?}");
         assert!(history.is_some(), "{mutant:?} gains no seat");
@@ -38,8 +38,8 @@ fn each_rule_is_needed() {
 }
 
 #[test]
-fn a_vacancy_must_stay_with_its_owner() {
-    let model = Owners {
+fn letting_a_vacant_validator_slot_move_to_another_owner_is_caught() {
+    let model = OwnersModel {
         mutant: Mutant::VacancyMoves,
     };
     let checker = model.checker().spawn_bfs().join();

@@ -24,20 +24,20 @@ fn misled(quorum: QuorumRule, mutant: Mutant) -> Vec<usize> {
 }
 
 #[test]
-fn a_rebuilt_store_holds_the_records_of_the_chain() {
+fn a_registry_store_rebuilt_from_nodes_holds_only_true_epoch_records_although_some_lie() {
     for quorum in [QuorumRule::Byzantine, QuorumRule::Majority] {
         assert_eq!(misled(quorum, Mutant::None), [0usize; 0], "{quorum:?}");
     }
 }
 
 #[test]
-fn a_successor_from_too_few_validators_is_caught() {
+fn learning_the_next_epoch_record_from_too_few_validators_is_caught() {
     let misled = misled(QuorumRule::Byzantine, Mutant::LiarsNameSuccessor);
     assert_eq!(misled, [4, 5, 6, 7]);
 }
 
 #[test]
-fn a_successor_from_nodes_without_a_seat_is_caught() {
+fn learning_the_next_epoch_record_from_non_validators_is_caught() {
     let misled = misled(QuorumRule::Byzantine, Mutant::ReportBelieved);
     assert_eq!(misled, [1, 2, 3, 4, 5, 6, 7]);
 }

@@ -6,14 +6,14 @@
 use std::{collections::HashSet, env, time::Instant};
 
 use axolotl_model::{
-    Recovery, Step,
-    bounds::{self, Bounds},
+    RecoveryModel, RecoveryModelStep,
+    bounds::{self, RecoveryModelBounds},
     properties::{
         AGREEMENT, BLOCK_LOGS_ARE_FINAL, HEALTHY_IS_NOT_SEALED, NO_LOWER_BASE, NOT_IN_VAIN,
         NOTHING_ABOVE_THE_BASE, ONE_RECORD_PER_NUMBER,
     },
     rules::Mutant,
-    state::State,
+    state::RecoveryModelState,
 };
 use stateright::{Checker, HasDiscoveries, Model, Path, Representative};
 
@@ -21,13 +21,13 @@ use stateright::{Checker, HasDiscoveries, Model, Path, Representative};
 /// there is no limit.
 const DEPTHS: [usize; 4] = [9, 13, 17, 22];
 
-fn holds(bounds: Bounds) {
+fn holds(bounds: RecoveryModelBounds) {
     let bounds = match env::var_os("AXOLOTL_MODEL_LARGE") {
         Some(_) => bounds.large(),
         None => bounds,
     };
     let started = Instant::now();
-    let model = Recovery {
+    let model = RecoveryModel {
         bounds,
         mutant: Mutant::None,
     };
@@ -45,8 +45,11 @@ fn holds(bounds: Bounds) {
 }
 
 /// Returns the shortest history found in which a broken rule violates a property, and the number of states visited.
-fn broken(mutant: Mutant, bounds: Bounds) -> (Option<(&'static str, Vec<Step>)>, usize) {
-    let model = Recovery { bounds, mutant };
+fn broken(
+    mutant: Mutant,
+    bounds: RecoveryModelBounds,
+) -> (Option<(&'static str, Vec<RecoveryModelStep>)>, usize) {
+    let model = RecoveryModel { bounds, mutant };
     let mut states = 0;
     for depth in DEPTHS.into_iter().map(Some).chain([None]) {
         let mut builder = model
@@ -70,11 +73,11 @@ fn broken(mutant: Mutant, bounds: Bounds) -> (Option<(&'static str, Vec<Step>)>,
     (None, states)
 }
 
-fn steps(path: Path<<Recovery as Model>::State, Step>) -> Vec<Step> {
+fn steps(path: Path<<RecoveryModel as Model>::State, RecoveryModelStep>) -> Vec<RecoveryModelStep> {
     path.into_actions()
 }
 
-fn is_caught(mutant: Mutant, bounds: Bounds, property: &str) {
+fn is_caught(mutant: Mutant, bounds: RecoveryModelBounds, property: &str) {
     let started = Instant::now();
     let (found, states) = broken(mutant, bounds);
     let Some((name, history)) = found else {
@@ -95,84 +98,84 @@ fn is_caught(mutant: Mutant, bounds: Bounds, property: &str) {
 }
 
 #[test]
-fn seal_and_adoption_keep_what_is_final() {
+fn a_recovery_keeps_every_final_block_despite_crashes_and_rolled_back_disks() {
     holds(bounds::SEAL);
 }
 
 #[test]
-fn one_member_may_lie_where_the_margin_covers_it() {
+fn a_recovery_tolerates_one_lying_validator_if_survivors_share_two_with_every_quorum() {
     holds(bounds::LIAR);
 }
 
 #[test]
-fn ballots_and_staging_give_one_record_and_lose_no_block() {
+fn repeated_recovery_attempts_sign_one_record_per_epoch_and_lose_no_final_block() {
     holds(bounds::STAGING);
 }
 
 #[test]
-fn two_recoveries_in_a_row_agree() {
+fn two_consecutive_recoveries_at_one_height_do_not_fork_the_chain() {
     holds(bounds::EPOCHS);
 }
 
 #[test]
-fn a_planned_record_in_flight_forks_nothing() {
+fn a_recovery_during_a_pending_validator_set_change_does_not_fork_the_chain() {
     holds(bounds::PLANNED);
 }
 
 #[test]
-fn a_restored_registry_is_refused() {
+fn nodes_refuse_a_registry_restored_from_an_old_backup() {
     holds(bounds::RESTORED);
 }
 
 #[test]
-fn of_two_copies_of_a_registry_one_recovers() {
+fn only_one_of_two_cloned_registries_recovers_the_chain() {
     holds(bounds::CLONED);
 }
 
 #[test]
-fn of_two_copies_under_a_lease_one_recovers() {
+fn only_one_of_two_cloned_registries_sharing_a_lease_recovers_the_chain() {
     holds(bounds::LEASED);
 }
 
 #[test]
-fn a_take_over_continues_a_draft_that_may_have_been_signed() {
+fn a_replacement_registry_continues_a_recovery_that_the_lost_registry_may_have_signed() {
     holds(bounds::TAKE_OVER_OF_4);
 }
 
 #[test]
-fn a_take_over_of_five_needs_four() {
+fn replacing_a_lost_registry_needs_answers_from_four_of_five_validators() {
     holds(bounds::TAKE_OVER_OF_5);
 }
 
 #[test]
-fn a_take_over_that_starts_again_asks_again() {
+fn a_replacement_registry_that_restarts_while_taking_over_asks_the_validators_again() {
     holds(bounds::TAKE_OVER_TWICE);
 }
 
 #[test]
-fn a_take_over_asks_the_planned_epoch_too() {
+fn a_replacement_registry_also_asks_the_validators_of_a_pending_set_change() {
     holds(bounds::TAKE_OVER_PLANNED);
 }
 
 #[test]
-fn an_appointed_registry_takes_over_and_survives_a_second_loss() {
+fn a_registry_appointed_during_a_recovery_takes_over_and_recovers_from_a_second_loss() {
     holds(bounds::APPOINTED);
 }
 
 #[test]
-fn a_healthy_chain_is_not_sealed_and_nobody_seals_in_vain() {
+fn validators_stop_voting_for_a_recovery_neither_on_a_healthy_chain_nor_in_vain() {
     holds(bounds::VETO);
 }
 
 /// Every state that is reached without merging must have its representative among the states that the checker
 /// visited.
-fn symmetry_hides_nothing(bounds: Bounds) {
-    let model = Recovery {
+fn symmetry_hides_nothing(bounds: RecoveryModelBounds) {
+    let model = RecoveryModel {
         bounds,
         mutant: Mutant::None,
     };
-    let mut all: HashSet<State> = model.init_states().into_iter().collect();
-    let mut waiting: Vec<State> = all.iter().cloned().collect();
+    let mut all: HashSet<RecoveryModelState> = model.init_states().into_iter().collect();
+    let mut waiting: Vec<RecoveryModelState> = all.iter().cloned().collect();
     while let Some(state) = waiting.pop() {
         for next in model.next_states(&state) {
             if all.insert(next.clone()) {
@@ -180,7 +183,8 @@ fn symmetry_hides_nothing(bounds: Bounds) {
             }
         }
     }
-    let representatives: HashSet<State> = all.iter().map(Representative::representative).collect();
+    let representatives: HashSet<RecoveryModelState> =
+        all.iter().map(Representative::representative).collect();
     let checker = model.checker().symmetry().spawn_dfs().join();
     println!(
         "{}: {} states, {} representatives",

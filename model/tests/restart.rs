@@ -1,15 +1,15 @@
 //! A lost chain that continues from a snapshot file: every order of events, and each rule broken on purpose.
 
 use axolotl_model::{
-    restart::{NOBODY_LEAVES, ONE_SIDE, Restart},
+    restart::{NOBODY_LEAVES, ONE_SIDE, RestartModel},
     rules::Mutant,
 };
 use stateright::{Checker, Model};
 
 /// Returns the properties that are violated.
 fn violated(offline_keys: bool, mutant: Mutant) -> Vec<&'static str> {
-    let model = Restart {
-        offline_keys,
+    let model = RestartModel {
+        has_offline_keys: offline_keys,
         mutant,
     };
     let checker = model.checker().spawn_bfs().join();
@@ -22,10 +22,10 @@ fn violated(offline_keys: bool, mutant: Mutant) -> Vec<&'static str> {
 }
 
 #[test]
-fn old_validators_that_come_back_do_no_harm() {
+fn old_validators_returning_after_a_restart_from_a_snapshot_never_vote_on_both_chains() {
     for offline_keys in [false, true] {
-        let model = Restart {
-            offline_keys,
+        let model = RestartModel {
+            has_offline_keys: offline_keys,
             mutant: Mutant::None,
         };
         let checker = model.checker().spawn_bfs().join();

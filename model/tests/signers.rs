@@ -2,7 +2,7 @@
 
 use axolotl_model::{
     rules::{Mutant, threshold_is_valid},
-    signers::{DECIDES, ONE_DECISION, Signers},
+    signers::{DECIDES, ONE_DECISION, SignersModel},
 };
 use stateright::{Checker, Model};
 
@@ -13,9 +13,9 @@ const KEYS: usize = 5;
 fn split_worlds(mutant: Mutant) -> Vec<(usize, usize)> {
     let worlds = (1..=KEYS).flat_map(|keys| (1..=keys).map(move |threshold| (keys, threshold)));
     let splits = |&(keys, threshold): &(usize, usize)| {
-        let model = Signers {
-            keys,
-            threshold,
+        let model = SignersModel {
+            key_count: keys,
+            required_signatures: threshold,
             mutant,
         };
         let checker = model.checker().spawn_dfs().join();
@@ -39,7 +39,7 @@ fn a_threshold_of_half_the_keys_is_caught() {
 }
 
 #[test]
-fn a_signer_that_forgets_is_caught() {
+fn a_signer_that_does_not_store_its_decision_before_signing_is_caught_signing_twice() {
     for mutant in [Mutant::SignerStateless, Mutant::SignedBeforeStored] {
         let split = split_worlds(mutant);
         let is_caught = split.contains(&(1, 1)) && split.contains(&(3, 2));

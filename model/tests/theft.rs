@@ -7,21 +7,24 @@ use std::time::Instant;
 use axolotl_model::{
     rules::Mutant,
     theft::{
-        self, Ending, Exploration, Move, PlannedChange, Signer, Theft, TheftState, TheftWorld,
-        explore,
+        self, PlannedChange, TheftBounds, TheftEnding, TheftExploration, TheftModel, TheftMove,
+        TheftState, ValidatorChangeSigner, explore,
     },
 };
 
-fn explored(world: TheftWorld, mutant: Mutant) -> Exploration {
+fn explored(world: TheftBounds, mutant: Mutant) -> TheftExploration {
     let started = Instant::now();
-    let found = explore(&Theft { world, mutant });
+    let found = explore(&TheftModel {
+        bounds: world,
+        mutant,
+    });
     println!(
         "{}, {mutant:?}: {} states, {:.1?}",
         world.name,
-        found.states,
+        found.state_count,
         started.elapsed()
     );
-    if let Some((end, history)) = &found.violation {
+    if let Some((end, history)) = &found.shortest_violation {
         println!("  {end:?} after:");
         for step in history {
             println!("    {step:?}");
@@ -30,39 +33,44 @@ fn explored(world: TheftWorld, mutant: Mutant) -> Exploration {
     found
 }
 
-fn holds(world: TheftWorld) -> Exploration {
+fn holds(world: TheftBounds) -> TheftExploration {
     let found = explored(world, Mutant::None);
-    assert_eq!(found.violation, None, "{}", world.name);
+    assert_eq!(found.shortest_violation, None, "{}", world.name);
     found
 }
 
 #[test]
-fn a_thief_takes_no_seat_from_four_and_the_chain_heals() {
+fn a_registry_key_thief_displaces_no_live_validator_of_four_and_the_chain_still_heals() {
     let found = holds(theft::FOUR);
-    let occurred = |wanted: fn(&Move) -> bool| found.moves.iter().any(wanted);
-    let by = Signer::Thief;
+    let occurred = |wanted: fn(&TheftMove) -> bool| found.moves_seen.iter().any(wanted);
+    let by = ValidatorChangeSigner::Thief;
     assert!(
-        occurred(|step| matches!(step, Move::Carry { by, .. } if *by == Signer::Thief)),
+        occurred(
+            |step| matches!(step, TheftMove::Carry { by, .. } if *by == ValidatorChangeSigner::Thief)
+        ),
         "the thief replaced no silent validator"
     );
     assert!(
-        found.moves.contains(&Move::Recover { by }),
+        found.moves_seen.contains(&TheftMove::Recover { by }),
         "the thief signed no recovery"
     );
-    for wanted in [Move::Wait, Move::AcceptLoss] {
-        assert!(found.moves.contains(&wanted), "{wanted:?} never occurred");
+    for wanted in [TheftMove::Wait, TheftMove::AcceptLoss] {
+        assert!(
+            found.moves_seen.contains(&wanted),
+            "{wanted:?} never occurred"
+        );
     }
     // The documented limit: a seat for each failure, until more seats are the thief's than validators may lie.
-    let overrun = found.overrun.expect("the limit was reached");
-    println!("  {:?} after {overrun:?}", Ending::Overrun);
+    let overrun = found.shortest_overrun.expect("the limit was reached");
+    println!("  {:?} after {overrun:?}", TheftEnding::Overrun);
     let silenced = overrun
         .iter()
-        .filter(|step| matches!(step, Move::Fail { .. } | Move::CutOff { .. }));
+        .filter(|step| matches!(step, TheftMove::Fail { .. } | TheftMove::CutOff { .. }));
     assert!(silenced.count() > 2, "fewer failures than documented");
 }
 
 #[test]
-fn small_sets_heal_too() {
+fn small_validator_sets_heal_despite_a_stolen_registry_key() {
     for world in [
         theft::ONE,
         theft::TWO,
@@ -72,22 +80,22 @@ fn small_sets_heal_too() {
         theft::MAJORITY_OF_FOUR,
     ] {
         let found = holds(world);
-        assert_eq!(found.overrun, None, "{}", world.name);
+        assert_eq!(found.shortest_overrun, None, "{}", world.name);
     }
 }
 
 #[test]
-fn without_offline_keys_a_forced_record_needs_a_sealed_member() {
+fn without_offline_keys_a_forced_recovery_needs_a_validator_that_has_stopped_voting() {
     holds(theft::WITHOUT_OFFLINE_KEYS);
 }
 
 #[test]
-fn a_quorum_that_returns_after_a_forced_record_stops() {
+fn a_cut_off_quorum_that_returns_after_a_forced_recovery_stops() {
     holds(theft::RETURNING_QUORUM);
 }
 
 /// Makes one move, which must be possible.
-fn advance(theft: &Theft, from: &TheftState, step: Move) -> TheftState {
+fn advance(theft: &TheftModel, from: &TheftState, step: TheftMove) -> TheftState {
     let moves = theft.moves(from);
     let found = moves.into_iter().find(|(possible, _)| *possible == step);
     found
@@ -96,23 +104,23 @@ fn advance(theft: &Theft, from: &TheftState, step: Move) -> TheftState {
 }
 
 #[test]
-fn two_of_four_that_fail_one_after_the_other_are_replaced() {
-    let theft = Theft {
-        world: theft::FOUR,
+fn two_of_four_validators_that_fail_in_turn_are_both_replaced() {
+    let theft = TheftModel {
+        bounds: theft::FOUR,
         mutant: Mutant::None,
     };
     let mut state = theft.start();
     for (failed, spare) in [(0, 4), (1, 5)] {
-        state = advance(&theft, &state, Move::Fail { node: failed });
-        assert!(!theft.is_whole(&state));
+        state = advance(&theft, &state, TheftMove::Fail { node: failed });
+        assert!(!theft.is_fully_healed(&state));
         let change = PlannedChange {
-            loses: 1 << failed,
-            gains: 1 << spare,
+            leaving_validator_mask: 1 << failed,
+            joining_spare_mask: 1 << spare,
             ..PlannedChange::default()
         };
-        let by = Signer::Registry;
-        state = advance(&theft, &state, Move::Carry { by, change });
-        assert!(theft.is_whole(&state), "{state:?}");
+        let by = ValidatorChangeSigner::Registry;
+        state = advance(&theft, &state, TheftMove::Carry { by, change });
+        assert!(theft.is_fully_healed(&state), "{state:?}");
     }
 }
 
@@ -122,8 +130,8 @@ macro_rules! mutants {
             #[test]
             fn $test() {
                 let found = explored(theft::$world, Mutant::$mutant);
-                let end = found.violation.map(|(end, _)| end);
-                assert_eq!(end, Some(Ending::$end), "not caught, or not for its own reason");
+                let end = found.shortest_violation.map(|(end, _)| end);
+                assert_eq!(end, Some(TheftEnding::$end), "not caught, or not for its own reason");
             }
         )*
     };

@@ -2,19 +2,19 @@
 
 use axolotl_model::{
     rules::Mutant,
-    veto::{FAILURE_IS_FOUND, NO_EARLY_SEAL, SealVeto, VETO_ENDS},
+    veto::{FAILURE_IS_FOUND, NO_EARLY_SEAL, SealVetoModel, VETO_ENDS},
 };
 use stateright::{Checker, HasDiscoveries, Model};
 
 #[test]
-fn a_thief_gets_an_early_seal_only_after_exits() {
-    let checker = SealVeto(Mutant::None).checker().spawn_bfs().join();
+fn a_key_thief_can_make_a_validator_stop_voting_early_only_after_its_peers_have_exited() {
+    let checker = SealVetoModel(Mutant::None).checker().spawn_bfs().join();
     println!("{} states", checker.unique_state_count());
     checker.assert_properties();
 }
 
 #[test]
-fn each_broken_rule_of_the_veto_is_caught() {
+fn disabling_any_rule_on_how_long_validators_refuse_to_stop_voting_is_caught() {
     for (mutant, property) in [
         (Mutant::SilenceIsExit, NO_EARLY_SEAL),
         (Mutant::ExitsAtOnce, NO_EARLY_SEAL),
@@ -27,7 +27,7 @@ fn each_broken_rule_of_the_veto_is_caught() {
         (Mutant::HeartbeatReplayed, VETO_ENDS),
         (Mutant::MissedHeartbeatStaysIdle, FAILURE_IS_FOUND),
     ] {
-        let checker = SealVeto(mutant).checker();
+        let checker = SealVetoModel(mutant).checker();
         let checker = checker
             .finish_when(HasDiscoveries::AnyFailures)
             .spawn_bfs()

@@ -13,9 +13,9 @@ use axolotl_common::{
 };
 use axolotl_service::{
     host_names,
-    http_server::{Connection, ConnectionLimits, Connections, HttpServer, share_of_open_files},
-    refusals::{Refusals, Requester},
-    rpc_access::{Republishing, TokenFile},
+    http_server::{Connection, ConnectionLimits, ConnectionTable, HttpServer, share_of_open_files},
+    refusals::{RefusalRecorder, Requester},
+    rpc_access::{RepublishingWarning, TokenFile},
 };
 use axum::{
     Json, Router,
@@ -52,7 +52,7 @@ impl Readiness {
     }
 
     /// Returns why the node is not ready, or `None` if it is ready.
-    pub(crate) fn obstacle(&self) -> Option<Unready> {
+    pub(crate) fn unready_reason(&self) -> Option<Unready> {
         match self {
             Self::Starting(reason) => Some(reason.clone()),
             Self::Ready => None,
@@ -76,7 +76,7 @@ struct AdminState {
     readiness: watch::Receiver<Readiness>,
     status: StatusSource,
     metrics: MetricsSource,
-    republishing: Option<Republishing>,
+    republishing_warning: Option<RepublishingWarning>,
     /// The runtime that sends and receives votes. `/livez` checks that it still runs tasks.
     main_runtime: Handle,
 }
@@ -87,8 +87,8 @@ pub fn server() -> HttpServer {
     let max_connections = share_of_open_files(8, 4..=MAX_CONNECTIONS);
     HttpServer {
         name: "the node's HTTP server",
-        connections: Connections::new(ConnectionLimits::total(max_connections)),
-        head_timeout: PROBE_TIMEOUT,
+        connections: ConnectionTable::new(ConnectionLimits::total(max_connections)),
+        request_head_timeout: PROBE_TIMEOUT,
         write_timeout: PROBE_TIMEOUT,
     }
 }
@@ -106,8 +106,8 @@ pub fn router(
     status: StatusSource,
     metrics: MetricsSource,
     read_token: Option<TokenFile>,
-    refusals: Refusals,
-    republishing: Option<Republishing>,
+    refusals: RefusalRecorder,
+    republishing: Option<RepublishingWarning>,
 ) -> Router {
     Router::new()
         .route("/metrics", get(metrics_text))
@@ -122,7 +122,7 @@ pub fn router(
             readiness,
             status,
             metrics,
-            republishing,
+            republishing_warning: republishing,
             main_runtime: Handle::current(),
         })
 }
@@ -132,12 +132,12 @@ pub fn router(
 fn is_for_foreign_page(headers: &HeaderMap) -> bool {
     let host = headers.get(header::HOST).map(HeaderValue::to_str);
     let name = host.and_then(|host| host_names::name_in(host.ok()?));
-    host_names::is_of_browser(headers) && name.is_none_or(|name| !host_names::is_local(&name))
+    host_names::is_from_browser(headers) && name.is_none_or(|name| !host_names::is_local(&name))
 }
 
 /// Refuses requests that lack the read token, and requests from foreign web pages.
 async fn authorize_reader(
-    State((token, refusals)): State<(Option<TokenFile>, Refusals)>,
+    State((token, refusals)): State<(Option<TokenFile>, RefusalRecorder)>,
     request: Request,
     next: Next,
 ) -> Response {
@@ -147,14 +147,14 @@ async fn authorize_reader(
         return problem(StatusCode::MISDIRECTED_REQUEST, notice);
     }
 
-    if token.is_none_or(|token| token.is_shown(request.headers())) {
+    if token.is_none_or(|token| token.accepts_request(request.headers())) {
         return next.run(request).await;
     }
 
     let text = "this call needs `Authorization: Bearer <read token>`: the token is in the node's READ_TOKEN_FILE";
     let notice = Notice::new("read_token", text);
     let address = request.extensions().get().map(Connection::address);
-    refusals.note(&notice.code, Requester::at(address));
+    refusals.record(&notice.code, Requester::from_address(address));
 
     let mut response = problem(StatusCode::UNAUTHORIZED, notice);
     let scheme = HeaderValue::from_static("Bearer");
@@ -211,7 +211,7 @@ async fn healthz(admin: State<AdminState>) -> &'static str {
     )
 )]
 async fn readyz(State(admin): State<AdminState>) -> Response {
-    match admin.readiness.borrow().obstacle() {
+    match admin.readiness.borrow().unready_reason() {
         None => "ok\n".into_response(),
         Some(reason) => unavailable((&reason).into()),
     }
@@ -254,7 +254,7 @@ struct StatusBody {
 async fn node_status(State(admin): State<AdminState>) -> Response {
     match (admin.status)() {
         Some(status) => {
-            let republishing = admin.republishing.as_ref().map(ToString::to_string);
+            let republishing = admin.republishing_warning.as_ref().map(ToString::to_string);
             Json(StatusBody {
                 status,
                 republishing,

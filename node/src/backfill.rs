@@ -18,12 +18,12 @@ use anyhow::Context;
 use axolotl_chain::{Backfill, RepairFault, StorageError, UnverifiedBlock};
 use axolotl_common::{Height, certificate::CertificateError};
 use axolotl_engine::sync::require_speed;
-use axolotl_network::{Fault, speed::MinSpeed};
+use axolotl_network::{PeerFault, speed::MinSpeed};
 use axolotl_service::telemetry::LogThrottle;
 use futures::future::join_all;
 use tokio::time::sleep;
 
-use self::plan::{ChainLoad, Chunk, FetchFailure, FetchTiming, Planner};
+use self::plan::{BackfillChunk, BackfillPlanner, ChainLoad, FetchFailure, FetchTiming};
 use crate::node::Node;
 
 /// How often the node checks whether blocks are missing.
@@ -51,7 +51,7 @@ pub(crate) async fn run(node: Arc<Node>, rate: Option<NonZeroU32>) -> anyhow::Re
         let head = node.chain.head().height();
 
         // If the oldest block is above the head, the node has not adopted that block's state yet.
-        if !is_behind && oldest <= head && oldest > node.floor() {
+        if !is_behind && oldest <= head && oldest > node.lowest_height_to_hold() {
             fetch_missing_blocks(&node, rate).await?;
         }
     }
@@ -73,7 +73,7 @@ async fn fetch_missing_blocks(node: &Node, rate: Option<NonZeroU32>) -> anyhow::
 
     // Seed the rotation with the node's key, so that nodes that join at the same time start with
     // different peers.
-    let mut planner = Planner::new(usize::from(node.key.0[0]), rate);
+    let mut planner = BackfillPlanner::new(usize::from(node.public_key.0[0]), rate);
     let mut traffic = TrafficMonitor::new(node);
     let mut warnings = LogThrottle::default();
     let mut min_speed = MinSpeed::PREFERRED;
@@ -87,7 +87,7 @@ async fn fetch_missing_blocks(node: &Node, rate: Option<NonZeroU32>) -> anyhow::
 
         let started_at = Instant::now();
         let oldest_before = node.chain.oldest_block();
-        let floor = node.floor();
+        let floor = node.lowest_height_to_hold();
         let load = traffic.load(node);
         let max_blocks = planner.round_blocks(load);
 
@@ -108,7 +108,7 @@ async fn fetch_missing_blocks(node: &Node, rate: Option<NonZeroU32>) -> anyhow::
             let Some(wanted) = wanted_heights else {
                 break;
             };
-            let chunks = planner.plan(wanted, &node.sources.offers(), load, started_at);
+            let chunks = planner.plan(wanted, &node.chain_data_sources.offers(), load, started_at);
             if chunks.is_empty() {
                 sleep(RETRY_INTERVAL).await;
                 continue;
@@ -134,7 +134,7 @@ async fn fetch_missing_blocks(node: &Node, rate: Option<NonZeroU32>) -> anyhow::
     }
 
     let oldest = node.chain.oldest_block();
-    if oldest <= node.floor() {
+    if oldest <= node.lowest_height_to_hold() {
         tracing::info!(%oldest, "backfill of older blocks complete");
     }
     Ok(())
@@ -145,14 +145,14 @@ async fn fetch_missing_blocks(node: &Node, rate: Option<NonZeroU32>) -> anyhow::
 async fn run_round(
     node: &Node,
     backfill: Backfill,
-    planner: &mut Planner,
-    chunks: &[Chunk],
+    planner: &mut BackfillPlanner,
+    chunks: &[BackfillChunk],
     min_speed: &mut MinSpeed,
 ) -> anyhow::Result<(Duration, Backfill)> {
     let speed_per_source = min_speed.shared_by(chunks.len() as u64);
     let fetches = chunks.iter().map(|chunk| async move {
         let started_at = Instant::now();
-        let requests = fetch::chunk(&node.chain, &node.sources, chunk);
+        let requests = fetch::chunk(&node.chain, &node.chain_data_sources, chunk);
         let outcome = require_speed(&*chunk.source, speed_per_source, requests)
             .await
             .unwrap_or(Err(FetchFailure::TooSlow));
@@ -208,7 +208,7 @@ async fn run_round(
             RepairFault::Certificate(CertificateError::BadSignature(_))
         );
         if !is_bad_signature {
-            chunk.source.charge(Fault::InvalidBlock);
+            chunk.source.charge(PeerFault::InvalidBlock);
         }
         planner.record_failure(chunk, FetchFailure::WrongBlock, Instant::now());
     }
@@ -226,7 +226,7 @@ async fn run_blocking<T: Send + 'static>(
 }
 
 fn is_short_of_space(node: &Node) -> bool {
-    rustix::fs::statvfs(node.data.path()).is_ok_and(|disk| {
+    rustix::fs::statvfs(node.data_dir.path()).is_ok_and(|disk| {
         let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
         let reserve_bytes = MAX_DISK_RESERVE_BYTES.min(bytes(disk.f_blocks) / DISK_RESERVE_DIVISOR);
         bytes(disk.f_bavail) < reserve_bytes
@@ -253,7 +253,7 @@ impl TrafficMonitor {
         let now = Instant::now();
 
         let has_new_transactions = head.height() > self.last_seen_head && head.header.gas_used > 0;
-        if has_new_transactions || node.txpool.stats().executable > 0 {
+        if has_new_transactions || node.txpool.stats().executable_count > 0 {
             self.busy_until = now + BUSY_TTL;
         }
         self.last_seen_head = head.height();

@@ -20,18 +20,18 @@ enum CatchUpStep {
 
 /// Measures the pace of the current catch-up step.
 #[derive(Debug, Default)]
-pub(crate) struct Pace(Mutex<Option<StepStart>>);
+pub(crate) struct CatchUpEstimator(Mutex<Option<CatchUpStepStart>>);
 
 /// The start of a step, from which its pace is measured.
 #[derive(Clone, Copy, Debug)]
-struct StepStart {
+struct CatchUpStepStart {
     step: CatchUpStep,
     started_at: Instant,
     /// The work that remained at the start: a fraction of the state, or a number of blocks.
-    remaining_work: f64,
+    initial_remaining_work: f64,
 }
 
-impl Pace {
+impl CatchUpEstimator {
     /// Returns the current step and its progress, or `None` if the node is not catching up.
     pub(crate) fn step(
         &self,
@@ -42,9 +42,9 @@ impl Pace {
         oldest: Height,
     ) -> Option<CatchUpProgress> {
         if let Some(copied) = sync.state_sync_progress {
-            let share = copied.share as f64 / Progress::WHOLE as f64;
+            let share = copied.completed_share_q32 as f64 / Progress::WHOLE as f64;
             return Some(CatchUpProgress::State {
-                accounts: copied.accounts,
+                accounts: copied.received_accounts,
                 percent: (100.0 * share) as u8,
                 seconds_left: self.estimate_seconds_left(now, CatchUpStep::StateSync, 1.0 - share),
             });
@@ -92,21 +92,22 @@ impl Pace {
 
         // Measure from here if this is another step, or if more work remains than at the start.
         let usable_start = recorded_start
-            .filter(|start| start.step == step && start.remaining_work >= remaining_work);
+            .filter(|start| start.step == step && start.initial_remaining_work >= remaining_work);
         let Some(start) = usable_start else {
-            *recorded_start = Some(StepStart {
+            *recorded_start = Some(CatchUpStepStart {
                 step,
                 started_at: now,
-                remaining_work,
+                initial_remaining_work: remaining_work,
             });
             return None;
         };
 
-        let completed_work = start.remaining_work - remaining_work;
+        let completed_work = start.initial_remaining_work - remaining_work;
         let elapsed_seconds = now
             .saturating_duration_since(start.started_at)
             .as_secs_f64();
-        let has_enough_progress = completed_work > MIN_PROGRESS_FOR_ESTIMATE * start.remaining_work;
+        let has_enough_progress =
+            completed_work > MIN_PROGRESS_FOR_ESTIMATE * start.initial_remaining_work;
         has_enough_progress
             .then(|| (elapsed_seconds * remaining_work / completed_work).ceil() as u64)
     }
@@ -119,8 +120,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_time_left_follows_from_the_pace() {
-        let (pace, start) = (Pace::default(), Instant::now());
+    fn the_remaining_sync_time_is_estimated_from_the_rate_of_progress() {
+        let (pace, start) = (CatchUpEstimator::default(), Instant::now());
         let step = |seconds, sync: &SyncStatus, head, oldest| {
             let now = start + Duration::from_secs(seconds);
             pace.step(now, sync, Origin::ZERO, head, oldest)
@@ -129,9 +130,9 @@ mod tests {
             highest_peer_height: Height(5_000),
             is_syncing: true,
             state_sync_progress: Some(Progress {
-                accounts: 7,
-                slots: 0,
-                share,
+                received_accounts: 7,
+                received_slots: 0,
+                completed_share_q32: share,
             }),
             ..SyncStatus::default()
         };

@@ -19,30 +19,30 @@ use std::{
     time::Duration,
 };
 
-use axolotl_chain::{StateHistory, TrustedBlock};
+use axolotl_chain::{StateHistoryRetention, TrustedBlock};
 use axolotl_common::{Hash, NodeId, PublicKey, Zone, registry_api::Role};
 use axolotl_engine::sync::SyncMode;
-use axolotl_rpc::{Origins, RpcLimits};
+use axolotl_rpc::{AllowedOrigins, RpcLimits};
 use axolotl_service::{
     password,
-    rpc_access::{Republishing, RpcAccess, TokenFile},
+    rpc_access::{RepublishingWarning, RpcAccess, TokenFile},
     telemetry::{LogFormat, parse_filter},
     tls::ServerTls,
 };
 use axolotl_settings::{
-    Faults, Service, Sources,
-    marks::{Chart, Input, Managed, Security},
+    ConfigurationFaults, Service, SettingSources,
+    marks::{HelmValueMark, InputFileMark, ManagedNodeMark, SecurityMark},
     value,
 };
 use axolotl_storage::DataDir;
 use clap::{ArgAction, Args};
 
 pub use follow::FollowSettings;
-pub use history::{Lookups, Retention};
+pub use history::{BlockRetention, LookupSettings};
 
 pub use traces::TraceSettings;
 
-use history::{BlocksKept, StateKept};
+use history::{HistoryBlocksArg, StateHistoryArg};
 
 /// The range of values that interval and timeout settings accept.
 const INTERVALS: RangeInclusive<Duration> = Duration::from_millis(50)..=Duration::from_secs(86_400);
@@ -57,50 +57,50 @@ const SYNC_MODES: [(&str, SyncMode); 3] = [
 #[derive(Args, Clone, Debug)]
 pub struct NodeArgs {
     /// Node label; if unset, the registry assigns the next number.
-    #[arg(long, env = "NODE_ID", add = Managed::PerNode)]
+    #[arg(long, env = "NODE_ID", add = ManagedNodeMark::PerNode)]
     node_id: Option<NodeId>,
     /// Act as the initial leader at genesis; set `true` on at most one node.
     #[arg(long, env = "IS_LEADER", default_value = "false", action = ArgAction::Set)]
-    #[arg(value_parser = value::boolean(), add = Managed::PerNode)]
+    #[arg(value_parser = value::boolean(), add = ManagedNodeMark::PerNode)]
     is_leader: bool,
     /// Peer-to-peer (libp2p) port.
     #[arg(long, env = "PORT", default_value = "50051")]
-    #[arg(value_parser = value::port(), add = Managed::PerNode)]
+    #[arg(value_parser = value::port(), add = ManagedNodeMark::PerNode)]
     port: u16,
     /// HTTP port for /livez, /readyz, /metrics and /status.
     #[arg(long, env = "HTTP_PORT", default_value = "8080")]
-    #[arg(value_parser = value::port(), add = Managed::PerNode)]
+    #[arg(value_parser = value::port(), add = ManagedNodeMark::PerNode)]
     http_port: u16,
     /// File with the token required to read /metrics and /status; if unset, no token is required. Reloaded without a restart.
-    #[arg(long, env = "READ_TOKEN_FILE", add = Input::File, add = Security)]
+    #[arg(long, env = "READ_TOKEN_FILE", add = InputFileMark::File, add = SecurityMark)]
     read_token_file: Option<PathBuf>,
     /// JSON-RPC port.
     #[arg(long, env = "RPC_PORT", default_value = "8545")]
-    #[arg(value_parser = value::port(), add = Managed::PerNode)]
+    #[arg(value_parser = value::port(), add = ManagedNodeMark::PerNode)]
     rpc_port: u16,
     /// Allowed CORS origins for JSON-RPC, comma-separated: `local` (this machine), origins such as https://app.example,
     /// `*` (all) or `none`. Browser wallets are always allowed.
-    #[arg(long, env = "RPC_CORS", default_value = "local", add = Security)]
-    rpc_cors: Origins,
+    #[arg(long, env = "RPC_CORS", default_value = "local", add = SecurityMark)]
+    rpc_cors: AllowedOrigins,
     #[command(flatten)]
     rpc: rpc::RpcArgs,
     /// File whose first line is the password of the node's key; a new key is encrypted with it.
     #[arg(long, env = "KEY_PASSWORD_FILE")]
-    #[arg(add = Input::File, add = Security, add = Managed::OnRequest)]
+    #[arg(add = InputFileMark::File, add = SecurityMark, add = ManagedNodeMark::OnRequest)]
     key_password_file: Option<PathBuf>,
     /// Listen address for all three ports; use 0.0.0.0 in a container or if peers run on other machines.
     #[arg(long, env = "BIND_ADDR", default_value = "127.0.0.1")]
-    #[arg(value_parser = value::ip(), add = Managed::PerNode)]
+    #[arg(value_parser = value::ip(), add = ManagedNodeMark::PerNode)]
     bind_addr: IpAddr,
     /// Host name or address advertised to others; if unset, the listen address, or the host name if that is 0.0.0.0.
     /// Behind NAT, add the public address after a comma: peers dial both, and the URLs of the node's APIs have the first.
-    #[arg(long, env = "ADVERTISE_ADDR", value_parser = checks::hosts, add = Managed::PerNode)]
+    #[arg(long, env = "ADVERTISE_ADDR", value_parser = checks::hosts, add = ManagedNodeMark::PerNode)]
     advertise_addr: Option<String>,
     /// Failure zone of this machine, such as `eu-west-1a`. The registry spreads validators across zones.
-    #[arg(long, env = "ZONE", add = Managed::OnRequest)]
+    #[arg(long, env = "ZONE", add = ManagedNodeMark::OnRequest)]
     zone: Option<Zone>,
     /// Registry URL, or those of its replicas, comma-separated; if unset, the node runs standalone from GENESIS_FILE and BOOTSTRAP_PEERS.
-    #[arg(long, env = "REGISTRY_URL", value_parser = checks::registry_url, add = Managed::PerNode)]
+    #[arg(long, env = "REGISTRY_URL", value_parser = checks::registry_url, add = ManagedNodeMark::PerNode)]
     registry_url: Option<String>,
     #[command(flatten)]
     follow: follow::FollowArgs,
@@ -110,19 +110,19 @@ pub struct NodeArgs {
     auto_discover: bool,
     /// File with the join token, which admits a new node key to the registry.
     #[arg(long, env = "JOIN_TOKEN_FILE")]
-    #[arg(add = Input::File, add = Managed::PerNode, add = Chart(""))]
+    #[arg(add = InputFileMark::File, add = ManagedNodeMark::PerNode, add = HelmValueMark(""))]
     join_token_file: Option<PathBuf>,
     /// Peers to dial at start: libp2p addresses with /p2p/…, separated by commas.
     #[arg(long, env = "BOOTSTRAP_PEERS", value_delimiter = ',')]
-    #[arg(value_parser = checks::peer_address, add = Managed::OnRequest)]
+    #[arg(value_parser = checks::peer_address, add = ManagedNodeMark::OnRequest)]
     bootstrap_peers: Vec<String>,
     /// Genesis document (geth's JSON with an `axolotl` object); `axolotl genesis make` writes one.
-    #[arg(long, env = "GENESIS_FILE", add = Input::File, add = Managed::OnRequest)]
+    #[arg(long, env = "GENESIS_FILE", add = InputFileMark::File, add = ManagedNodeMark::OnRequest)]
     genesis_file: Option<PathBuf>,
     /// Expected SHA-256 of the genesis, as printed by `axolotl genesis show`; any other genesis is rejected. If unset,
     /// the first start trusts the response from REGISTRY_URL.
     #[arg(long, env = "GENESIS_HASH")]
-    #[arg(value_parser = value::parsed::<Hash>("64 hexadecimal digits, as `axolotl genesis show` prints them"), add = Security)]
+    #[arg(value_parser = value::parsed::<Hash>("64 hexadecimal digits, as `axolotl genesis show` prints them"), add = SecurityMark)]
     genesis_hash: Option<Hash>,
     /// Comma-separated peer IDs to allow in addition to members and registered nodes, such as observers on a chain
     /// without a registry.
@@ -130,10 +130,10 @@ pub struct NodeArgs {
     allow_peers: Vec<PublicKey>,
     /// `validator` or `observer`. An observer follows the chain and serves reads, and is never promoted to validator.
     #[arg(long, env = "ROLE", default_value = "validator")]
-    #[arg(value_parser = value::choice(&[("validator", Role::Validator), ("observer", Role::Observer)]), add = Managed::PerNode)]
+    #[arg(value_parser = value::choice(&[("validator", Role::Validator), ("observer", Role::Observer)]), add = ManagedNodeMark::PerNode)]
     role: Role,
     /// Data directory: key, logs and state.
-    #[arg(long, env = "DATA_DIR", default_value = "data", add = Managed::PerNode)]
+    #[arg(long, env = "DATA_DIR", default_value = "data", add = ManagedNodeMark::PerNode)]
     data_dir: PathBuf,
     /// Interval between heartbeats to the registry.
     #[arg(long, env = "HEARTBEAT_INTERVAL", default_value = "5s")]
@@ -162,7 +162,7 @@ pub struct NodeArgs {
     trusted_block: Option<TrustedBlock>,
     /// Number of blocks to retain with their receipts, or `all`; older ones are pruned once no other node needs them.
     #[arg(long, env = "HISTORY_BLOCKS", default_value = "all")]
-    history_blocks: BlocksKept,
+    history_blocks: HistoryBlocksArg,
     /// Size budget for the data directory, such as `100g`; unlimited if unset. Above it the node prunes old blocks that the
     /// registry's full copies hold. Full copies and archive nodes ignore it.
     #[arg(long, env = "DATA_BUDGET", value_parser = value::size(16 << 20))]
@@ -170,7 +170,7 @@ pub struct NodeArgs {
     /// Retention of historical state for calls, balances and proofs: a duration such as `30m`, a number of blocks, or
     /// `all` (archive node). The minimum is 128 blocks. If unset, `30m`, or a day on a development chain.
     #[arg(long, env = "STATE_HISTORY")]
-    state_history: Option<StateKept>,
+    state_history: Option<StateHistoryArg>,
     /// Index transactions by address, for explorers: `true` or `false`; if unset, observers, followers and the nodes of a
     /// development chain do. If enabled later, indexing starts at the current block.
     #[arg(long, env = "ADDRESS_INDEX", value_parser = value::boolean())]
@@ -189,11 +189,11 @@ pub struct NodeArgs {
     mempool_max_per_sender: usize,
     /// Termination log path. After a failure that rules out a restart, the node writes the reason there and exits 0.
     /// Kubernetes reads /dev/termination-log.
-    #[arg(long, env = "END_MESSAGE_FILE", add = Managed::PerNode)]
+    #[arg(long, env = "END_MESSAGE_FILE", add = ManagedNodeMark::PerNode)]
     end_message_file: Option<PathBuf>,
     /// Exit code when the disk is full, so that a supervisor can tell that from a crash. The registry expects 28.
     #[arg(long, env = "DISK_FULL_EXIT_CODE", default_value = "1")]
-    #[arg(value_parser = value::parsed::<NonZeroU8>("a number from 1 to 255"), add = Managed::PerNode)]
+    #[arg(value_parser = value::parsed::<NonZeroU8>("a number from 1 to 255"), add = ManagedNodeMark::PerNode)]
     disk_full_exit_code: NonZeroU8,
     #[command(flatten)]
     traces: traces::TraceArgs,
@@ -211,9 +211,9 @@ pub struct RegistrySettings {
     /// Base URL without a trailing slash.
     pub url: String,
     /// The settings file that sets `url`, unless a flag or environment variable overrides it.
-    pub file_with_url: Option<PathBuf>,
+    pub url_settings_file: Option<PathBuf>,
     /// Whether to ask for addresses of admitted nodes.
-    pub auto_discover: bool,
+    pub discovers_peers: bool,
     /// File with the join token.
     pub join_token_file: Option<PathBuf>,
     /// Time between heartbeats.
@@ -226,23 +226,23 @@ pub struct Config {
     /// The label that the node requests.
     pub node_id: Option<NodeId>,
     /// Whether the node asks to be the first validator in the genesis, and so the initial leader.
-    pub is_leader: bool,
+    pub is_initial_leader: bool,
     /// Listen address of libp2p.
-    pub p2p: SocketAddr,
+    pub p2p_address: SocketAddr,
     /// Listen address of the read-only HTTP server.
-    pub http: SocketAddr,
+    pub http_address: SocketAddr,
     /// The token that `/metrics` and `/status` require, if any.
     pub read_token: Option<TokenFile>,
     /// File with the password of the node's key, if it has one.
     pub key_password_file: Option<PathBuf>,
     /// File to which the node writes the reason for a failure that rules out a restart.
-    pub end_message_file: Option<PathBuf>,
+    pub fatal_error_file: Option<PathBuf>,
     /// Exit code when the disk is full.
     pub disk_full_exit_code: NonZeroU8,
     /// Listen address of JSON-RPC.
-    pub rpc: SocketAddr,
+    pub rpc_address: SocketAddr,
     /// Web pages that may use JSON-RPC.
-    pub rpc_origins: Origins,
+    pub rpc_origins: AllowedOrigins,
     /// Limits of the JSON-RPC server.
     pub rpc_limits: RpcLimits,
     /// Who may call JSON-RPC, and which methods.
@@ -252,13 +252,13 @@ pub struct Config {
     /// Host under which others reach the node.
     pub advertise_host: String,
     /// Other hosts at which peers can dial this node, such as its public address behind NAT.
-    pub further_p2p_hosts: Vec<String>,
+    pub additional_p2p_hosts: Vec<String>,
     /// Zone of the machine, if it is known.
     pub zone: Option<Zone>,
     /// The registry, if any.
     pub registry: Option<RegistrySettings>,
     /// The upstreams, if this node is a follower.
-    pub follow: Option<FollowSettings>,
+    pub follow_settings: Option<FollowSettings>,
     /// Whether followers may sync from this node. `None` allows it only on a development chain.
     pub serves_followers: Option<bool>,
     /// Peers to dial at start.
@@ -266,11 +266,11 @@ pub struct Config {
     /// Genesis document.
     pub genesis_file: Option<PathBuf>,
     /// The hash that the genesis must have, if it is pinned.
-    pub genesis_hash: Option<Hash>,
+    pub pinned_genesis_hash: Option<Hash>,
     /// Peers that are admitted in addition to members and registered nodes.
-    pub allow_peers: Vec<PublicKey>,
+    pub extra_allowed_peers: Vec<PublicKey>,
     /// The role that the node requests.
-    pub role: Role,
+    pub requested_role: Role,
     /// Data directory.
     pub data_dir: PathBuf,
     /// Time without a block after which a failure of consensus is reported.
@@ -278,17 +278,17 @@ pub struct Config {
     /// Time between two checks of all blocks and the state store.
     pub scrub_interval: Duration,
     /// Maximum number of old blocks that are backfilled per second.
-    pub backfill_rate: Option<NonZeroU32>,
+    pub backfill_blocks_per_second: Option<NonZeroU32>,
     /// How a node that is far behind catches up.
-    pub sync: SyncMode,
+    pub sync_mode: SyncMode,
     /// A block that is known to belong to the chain.
     pub trusted_block: Option<TrustedBlock>,
     /// Which blocks are kept.
-    pub retention: Retention,
+    pub block_retention: BlockRetention,
     /// Which old state and indexes are kept.
-    pub lookups: Lookups,
+    pub lookups: LookupSettings,
     /// Memory that the node plans for, in bytes.
-    pub memory_budget: u64,
+    pub memory_budget_bytes: u64,
     /// Maximum number of transactions in the pool. With `None`, it depends on the gas limit.
     pub mempool_max_transactions: Option<usize>,
     /// Maximum number of transactions of one sender in the pool.
@@ -298,21 +298,21 @@ pub struct Config {
     /// Format of log lines.
     pub log_format: LogFormat,
     /// Log filter.
-    pub log: String,
+    pub log_filter: String,
 }
 
 impl Config {
     /// Returns a warning if this node is a follower that serves a private chain without a token.
-    pub(crate) fn republishing(&self) -> Option<Republishing> {
-        let follow = self.follow.as_ref()?;
-        follow.republishing(self.rpc.ip(), &self.rpc_access)
+    pub(crate) fn republishing(&self) -> Option<RepublishingWarning> {
+        let follow = self.follow_settings.as_ref()?;
+        follow.republishing(self.rpc_address.ip(), &self.rpc_access)
     }
 }
 
 impl NodeArgs {
     /// Checks that the node has a label and a genesis, or a source for them. Returns the genesis
     /// file to read, if any.
-    fn check_identity(&self, faults: &mut Faults) -> Option<PathBuf> {
+    fn check_identity(&self, faults: &mut ConfigurationFaults) -> Option<PathBuf> {
         let has_genesis = DataDir::has_genesis_in(&self.data_dir);
         // The data directory keeps the genesis, so the file may be gone by the next start.
         let file = self
@@ -347,7 +347,7 @@ impl NodeArgs {
 
     /// Checks that a follower can tell its chain from any other, and has no setting that applies
     /// only to peers.
-    fn check_follower(&self, has_genesis: bool, faults: &mut Faults) {
+    fn check_follower(&self, has_genesis: bool, faults: &mut ConfigurationFaults) {
         if !has_genesis && self.genesis_hash.is_none() && self.trusted_block.is_none() {
             faults.conflict(
                 &["FOLLOW", "GENESIS_HASH", "TRUSTED_BLOCK"],
@@ -396,7 +396,11 @@ impl Service for NodeArgs {
             .collect()
     }
 
-    fn validate(self, sources: &Sources, faults: &mut Faults) -> Option<Config> {
+    fn validate(
+        self,
+        sources: &SettingSources,
+        faults: &mut ConfigurationFaults,
+    ) -> Option<Config> {
         faults.distinct_ports(&[
             ("PORT", self.port),
             ("HTTP_PORT", self.http_port),
@@ -411,7 +415,7 @@ impl Service for NodeArgs {
         let genesis_file = self.check_identity(faults);
 
         let bind = self.bind_addr;
-        let state_history = self.state_history.map(|StateKept(kept)| kept);
+        let state_history = self.state_history.map(|StateHistoryArg(kept)| kept);
         let is_follower = self.follow.is_follower();
 
         // A genesis that comes from an upstream and is not pinned is proven only by the hashes of
@@ -423,7 +427,7 @@ impl Service for NodeArgs {
         let sync = match (self.sync, state_history, self.history_blocks.0) {
             _ if is_genesis_unproven => SyncMode::Full,
             // State sync would leave an archive node without the earlier states.
-            (SyncMode::Auto, Some(StateHistory::All), None) => SyncMode::Full,
+            (SyncMode::Auto, Some(StateHistoryRetention::All), None) => SyncMode::Full,
             (mode, ..) => mode,
         };
 
@@ -434,18 +438,18 @@ impl Service for NodeArgs {
 
         Some(Config {
             serves_followers: self.follow.serve_followers.or(is_follower.then_some(true)),
-            follow: self.follow.settings(sources, faults),
+            follow_settings: self.follow.settings(sources, faults),
             node_id: self.node_id.or_else(default_label),
-            is_leader: self.is_leader,
-            p2p: SocketAddr::new(bind, self.port),
-            http: SocketAddr::new(bind, self.http_port),
-            rpc: SocketAddr::new(bind, self.rpc_port),
+            is_initial_leader: self.is_leader,
+            p2p_address: SocketAddr::new(bind, self.port),
+            http_address: SocketAddr::new(bind, self.http_port),
+            rpc_address: SocketAddr::new(bind, self.rpc_port),
             read_token: faults.load(
                 "READ_TOKEN_FILE",
                 self.read_token_file.as_deref(),
                 TokenFile::open_plain,
             ),
-            end_message_file: self.end_message_file,
+            fatal_error_file: self.end_message_file,
             disk_full_exit_code: self.disk_full_exit_code,
             key_password_file: self.key_password_file,
             rpc_origins: self.rpc_cors,
@@ -459,39 +463,43 @@ impl Service for NodeArgs {
                     bind.to_string()
                 }
             }),
-            further_p2p_hosts: advertised_hosts.collect(),
+            additional_p2p_hosts: advertised_hosts.collect(),
             zone: self.zone,
             registry: self.registry_url.map(|url| RegistrySettings {
                 url,
-                file_with_url: registry_file::file_with_url(sources),
-                auto_discover: self.auto_discover,
+                url_settings_file: registry_file::file_with_url(sources),
+                discovers_peers: self.auto_discover,
                 join_token_file: self.join_token_file,
                 heartbeat_interval: self.heartbeat_interval,
             }),
             bootstrap_peers: self.bootstrap_peers,
             genesis_file,
-            genesis_hash: self.genesis_hash,
-            allow_peers: self.allow_peers,
-            role: self.role,
+            pinned_genesis_hash: self.genesis_hash,
+            extra_allowed_peers: self.allow_peers,
+            requested_role: self.role,
             data_dir: self.data_dir,
             consensus_timeout: self.consensus_timeout,
             scrub_interval: self.scrub_interval,
-            backfill_rate: self.backfill_rate,
-            sync,
+            backfill_blocks_per_second: self.backfill_rate,
+            sync_mode: sync,
             trusted_block: self.trusted_block,
-            retention: Retention::of(self.history_blocks, self.data_budget, state_history),
-            lookups: Lookups {
+            block_retention: BlockRetention::of(
+                self.history_blocks,
+                self.data_budget,
                 state_history,
-                address_index: self
+            ),
+            lookups: LookupSettings {
+                state_history,
+                has_address_index: self
                     .address_index
                     .or((self.role == Role::Observer || is_follower).then_some(true)),
             },
-            memory_budget: self.memory_budget.unwrap_or_else(memory::default_budget),
+            memory_budget_bytes: self.memory_budget.unwrap_or_else(memory::default_budget),
             mempool_max_transactions: self.mempool_max_transactions,
             mempool_max_per_sender: self.mempool_max_per_sender,
             traces: self.traces.settings(),
             log_format: self.log_format,
-            log: self.log,
+            log_filter: self.log,
         })
     }
 }

@@ -33,29 +33,29 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use self::{endpoint::Endpoint, roster::Roster, timeline::Abandonment};
+use self::{endpoint::UpstreamClient, roster::UpstreamRoster, timeline::TimelineAbandonment};
 pub(crate) use self::{
-    forward::Forwarding,
+    forward::UpstreamForwarder,
     front::front,
     health::readiness,
-    watch::{Parts, run},
+    watch::{FollowerComponents, run},
 };
 use crate::config::FollowSettings;
 
 /// One upstream.
 struct Upstream {
-    endpoint: Endpoint,
+    endpoint: UpstreamClient,
     /// Interrupts the upstream's polling task when the upstream becomes the primary, or is banned.
-    standing_changed: Notify,
+    promoted_or_banned: Notify,
 }
 
 /// The upstreams of a follower, and what is known of them.
 pub(crate) struct Follower {
     upstreams: Vec<Upstream>,
-    roster: Mutex<Roster>,
+    upstream_roster: Mutex<UpstreamRoster>,
     /// The instant from which the roster's times are counted.
     started_at: Instant,
-    pub(crate) abandonment: Abandonment,
+    pub(crate) timeline_abandonment: TimelineAbandonment,
     trusted_block: Option<TrustedBlock>,
 }
 
@@ -66,23 +66,23 @@ impl Follower {
         data: &DataDir,
         shutdown: &CancellationToken,
     ) -> anyhow::Result<Arc<Self>> {
-        if let Some(token) = settings.token.clone() {
+        if let Some(token) = settings.token_file.clone() {
             tokio::spawn(shutdown.clone().run_until_cancelled_owned(token.follow()));
         }
 
         let peer_id = data.key().public().peer_id();
-        let upstreams = Endpoint::all(settings, &peer_id)?
+        let upstreams = UpstreamClient::all(settings, &peer_id)?
             .into_iter()
             .map(|endpoint| Upstream {
                 endpoint,
-                standing_changed: Notify::new(),
+                promoted_or_banned: Notify::new(),
             });
 
         Ok(Arc::new(Self {
             upstreams: upstreams.collect(),
-            roster: Mutex::new(Roster::new(settings.upstreams.len())),
+            upstream_roster: Mutex::new(UpstreamRoster::new(settings.upstreams.len())),
             started_at: Instant::now(),
-            abandonment: Abandonment::open(data)?,
+            timeline_abandonment: TimelineAbandonment::open(data)?,
             trusted_block,
         }))
     }
@@ -94,6 +94,6 @@ impl Follower {
 
     /// Returns how many upstreams answer properly.
     pub(crate) fn usable(&self) -> usize {
-        self.roster.lock().usable().count()
+        self.upstream_roster.lock().usable().count()
     }
 }

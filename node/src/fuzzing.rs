@@ -1,6 +1,6 @@
 //! The decoders of an upstream's responses, exposed only for the fuzz tests in `tests/decoders`.
 
-use axolotl_service::url_secrets::Secrets;
+use axolotl_service::url_secrets::UrlSecrets;
 
 use crate::follow::response;
 
@@ -13,7 +13,7 @@ const URL_KEY: &str = "key-of-the-follower";
 /// # Panics
 /// If an error that would be shown contains the key or a control character.
 pub fn upstream_response(body: &[u8]) -> Option<Vec<u8>> {
-    let secrets = Secrets::of(&format!("https://upstream/{URL_KEY}").parse().ok()?);
+    let secrets = UrlSecrets::of(&format!("https://upstream/{URL_KEY}").parse().ok()?);
 
     let refusal = response::refusal(body, &secrets);
     if let Some(refusal) = &refusal {

@@ -39,7 +39,7 @@ pub(crate) async fn run(node: Arc<Node>) -> anyhow::Result<()> {
             .vote_arrivals()
             .votes
             .into_iter()
-            .find(|vote| vote.validator == node.key);
+            .find(|vote| vote.validator == node.public_key);
         let height = node.engine.status().borrow().height;
         (height, own_vote.map(|vote| vote.last_seen_at))
     };
@@ -72,9 +72,9 @@ async fn probe(node: &Node) {
     // the disk directly when a block is late.
     let work_since = node.engine.status().borrow().work_pending_since;
     let is_work_overdue = work_since
-        .is_some_and(|since| since.elapsed() > node.block_pause() + HangDetector::INTERVAL);
-    if is_work_overdue || node.progress.borrow().is_overdue {
-        let path = node.data.path().join("probe.tmp");
+        .is_some_and(|since| since.elapsed() > node.min_block_interval() + HangDetector::INTERVAL);
+    if is_work_overdue || node.block_progress.borrow().is_block_overdue {
+        let path = node.data_dir.path().join("probe.tmp");
         // Ignore the result: a disk that returns an error is not hung.
         drop(spawn_blocking(move || write_through(&path)).await);
     }

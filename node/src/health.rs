@@ -20,20 +20,21 @@ use humantime::format_rfc3339_seconds;
 use tokio::sync::watch;
 
 use crate::{
-    admin::Readiness, node::Node, registry_link::outlook::RegistryOutlook, resources::disk_space,
+    admin::Readiness, node::Node, registry_link::outlook::RegistryStatusPoller,
+    resources::disk_space,
 };
 
 /// A node, with the further sources from which it judges its health. Clones share them.
 #[derive(Clone)]
-pub(crate) struct Health {
+pub(crate) struct NodeHealthSources {
     pub(crate) node: Arc<Node>,
     /// Readiness as `/readyz` reports it, which ignores brief lapses.
     pub(crate) readiness: watch::Receiver<Readiness>,
     /// What the registry last reported, if the node has a registry.
-    pub(crate) registry: Option<RegistryOutlook>,
+    pub(crate) registry: Option<RegistryStatusPoller>,
 }
 
-impl Health {
+impl NodeHealthSources {
     /// Returns the node's status with its conditions and its view of the chain.
     pub(crate) fn full_status(&self) -> NodeSelfStatus {
         let mut status = self.node.status();
@@ -45,15 +46,15 @@ impl Health {
     }
 }
 
-fn observe(health: &Health, status: &NodeSelfStatus) -> NodeObservations {
+fn observe(health: &NodeHealthSources, status: &NodeSelfStatus) -> NodeObservations {
     let node = &*health.node;
     let head = node.chain.head();
     let set = &head.validators;
-    let unready = health.readiness.borrow().obstacle();
+    let unready = health.readiness.borrow().unready_reason();
     let outlook = health
         .registry
         .as_ref()
-        .map(RegistryOutlook::latest)
+        .map(RegistryStatusPoller::latest)
         .unwrap_or_default();
 
     let signers = head.certificate.iter().flat_map(|proof| &proof.signatures);
@@ -66,13 +67,13 @@ fn observe(health: &Health, status: &NodeSelfStatus) -> NodeObservations {
     let validators = evidence.validators(set);
     let seat = validators
         .iter()
-        .find(|seat| seat.public_key == node.key)
+        .find(|seat| seat.public_key == node.public_key)
         .filter(|_| !evidence.is_follower)
         .cloned();
 
     let seat_owner = seat.as_ref().and_then(|seat| seat.owner.clone());
     let (proposal, awaited_owners) = open_proposal(node, set).unzip();
-    let certificate_expiry = node.certificate.due(SystemTime::now());
+    let certificate_expiry = node.rpc_certificate_expiry.due(SystemTime::now());
 
     NodeObservations {
         label: status.node_id.clone(),
@@ -81,9 +82,9 @@ fn observe(health: &Health, status: &NodeSelfStatus) -> NodeObservations {
         unready,
         unfit: status.unfit_reason.clone(),
         stall: status.chain_halt.as_deref().cloned(),
-        disk: disk_space(node.data.path()),
+        disk: disk_space(node.data_dir.path()),
         certificate_expiry: certificate_expiry.map(|end| format_rfc3339_seconds(end).to_string()),
-        registry_failure: outlook.failure,
+        registry_failure: outlook.last_failure,
         view: ChainView {
             is_follower: evidence.is_follower,
             head_timestamp: head.header.timestamp,

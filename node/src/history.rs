@@ -18,7 +18,7 @@ use axolotl_common::{
 use axolotl_storage::DataDir;
 use tokio::sync::mpsc;
 
-use crate::{config::Retention, metrics::data_bytes};
+use crate::{config::BlockRetention, metrics::data_bytes};
 
 /// Name of the record whose existence is the promise.
 const FULL_COPY_RECORD: &str = "full-copy";
@@ -40,33 +40,33 @@ pub(crate) enum HistoryRequest {
 
 /// The retention in force.
 #[derive(Debug)]
-pub(crate) struct History {
-    configured: Retention,
-    data: Arc<DataDir>,
+pub(crate) struct HistoryRetention {
+    configured_retention: BlockRetention,
+    data_dir: Arc<DataDir>,
     is_full_copy: AtomicBool,
     /// The size of the data directory when it was last measured.
-    used_bytes: AtomicU64,
+    data_dir_bytes: AtomicU64,
     requests: mpsc::Sender<HistoryRequest>,
 }
 
-impl History {
+impl HistoryRetention {
     /// Reads whether the node is a full copy. Also returns the queue of requests, for the single
     /// task that makes the promise and prunes.
     pub(crate) fn open(
-        configured: Retention,
+        configured: BlockRetention,
         data: Arc<DataDir>,
     ) -> (Self, mpsc::Receiver<HistoryRequest>) {
         // An unreadable record counts as a promise too, because other nodes may rely on it.
         let is_full_copy = !matches!(data.record(FULL_COPY_RECORD), Ok(None));
-        if is_full_copy && configured != Retention::All {
+        if is_full_copy && configured != BlockRetention::All {
             tracing::info!("this node is a full copy: it ignores DATA_BUDGET and HISTORY_BLOCKS");
         }
 
         let (requests, request_receiver) = mpsc::channel(MAX_QUEUED_REQUESTS);
         let history = Self {
-            configured,
-            used_bytes: AtomicU64::new(data_bytes(data.path())),
-            data,
+            configured_retention: configured,
+            data_dir_bytes: AtomicU64::new(data_bytes(data.path())),
+            data_dir: data,
             is_full_copy: is_full_copy.into(),
             requests,
         };
@@ -89,7 +89,7 @@ impl History {
     /// concurrently with pruning.
     pub(crate) fn promise(&self) -> anyhow::Result<()> {
         if !self.is_full_copy() {
-            self.data
+            self.data_dir
                 .write_record(FULL_COPY_RECORD, &[])
                 .context("cannot store the designation as a full copy")?;
             self.is_full_copy.store(true, Ordering::Release);
@@ -99,30 +99,30 @@ impl History {
     }
 
     /// Returns what the node retains.
-    pub(crate) fn retention(&self) -> Retention {
+    pub(crate) fn retention(&self) -> BlockRetention {
         if self.is_full_copy() {
-            Retention::All
+            BlockRetention::All
         } else {
-            self.configured
+            self.configured_retention
         }
     }
 
     /// Measures the data directory, if there is a budget.
     pub(crate) fn measure(&self) {
         if self.budget().is_some() {
-            self.used_bytes
-                .store(data_bytes(self.data.path()), Ordering::Relaxed);
+            self.data_dir_bytes
+                .store(data_bytes(self.data_dir.path()), Ordering::Relaxed);
         }
     }
 
     /// Returns the configured budget and its use, as last measured.
     pub(crate) fn budget(&self) -> Option<DataBudget> {
-        match self.configured {
-            Retention::Bytes(limit_bytes) => Some(DataBudget {
+        match self.configured_retention {
+            BlockRetention::Bytes(limit_bytes) => Some(DataBudget {
                 limit_bytes,
-                used_bytes: self.used_bytes.load(Ordering::Relaxed),
+                used_bytes: self.data_dir_bytes.load(Ordering::Relaxed),
             }),
-            Retention::All | Retention::Blocks(_) => None,
+            BlockRetention::All | BlockRetention::Blocks(_) => None,
         }
     }
 
@@ -133,7 +133,7 @@ impl History {
             .budget()
             .is_some_and(|budget| budget.is_nearly_used_up());
         let retained_blocks = match self.retention() {
-            Retention::Bytes(_) if is_nearly_full => MIN_RETAINED_BLOCKS,
+            BlockRetention::Bytes(_) if is_nearly_full => MIN_RETAINED_BLOCKS,
             retention => retention.retained_blocks(),
         };
         Height(head.0.saturating_sub(retained_blocks)).max(origin.first_block())
@@ -142,7 +142,7 @@ impl History {
     /// Returns the report for a heartbeat. Read the node's oldest block only after this call, so
     /// that it reflects any pruning that preceded the promise.
     pub(crate) fn report(&self, has_damaged_blocks: bool) -> Option<BlockRetentionReport> {
-        let has_block_limit = matches!(self.retention(), Retention::Blocks(_));
+        let has_block_limit = matches!(self.retention(), BlockRetention::Blocks(_));
         (!has_block_limit).then(|| BlockRetentionReport {
             data_size_budget: self.budget(),
             keeps_every_block: self.is_full_copy(),

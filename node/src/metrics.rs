@@ -21,9 +21,11 @@ use axolotl_common::{
 use axolotl_consensus::BlockProposalFault;
 use axolotl_engine::engine::EngineMetrics;
 use axolotl_gateway::EmbeddedMetrics;
-use axolotl_metrics::{Catalog, Declaration, declarations, spans::Spans};
+use axolotl_metrics::{MetricCatalog, MetricDeclaration, declarations, spans::SpanCollector};
 use axolotl_rpc::RpcMetrics;
-use axolotl_service::{proc_fs, refusals::Refusals, rpc_access::TokenMetrics, tls::Expiry};
+use axolotl_service::{
+    proc_fs, refusals::RefusalRecorder, rpc_access::TokenMetrics, tls::CertificateExpiry,
+};
 use axolotl_txpool::PoolCounters;
 use parking_lot::Mutex;
 use prometheus_client::{
@@ -46,21 +48,21 @@ const MAX_DATA_DIR_DEPTH: usize = 4;
 
 /// What a scrape reads from the running node.
 #[derive(Clone, Debug)]
-pub struct Sample {
+pub struct NodeMetricsSample {
     /// The node's own view of itself.
     pub status: NodeSelfStatus,
     /// Highest head that a peer reported.
-    pub highest_known: Height,
+    pub highest_peer_height: Height,
     /// The accounts that state sync has received; 0 if no state sync is running.
-    pub copied_accounts: u64,
+    pub state_sync_accounts: u64,
     /// The base fee of the head, in wei.
-    pub base_fee: u64,
+    pub base_fee_wei: u64,
     /// Rounds that ended without a decision, by proposer.
-    pub missed_rounds: BTreeMap<PublicKey, u64>,
+    pub missed_rounds_by_proposer: BTreeMap<PublicKey, u64>,
     /// Time for which transactions have waited without a block.
-    pub work_waiting: Duration,
+    pub transaction_wait_time: Duration,
     /// The progress of state sync, from 0 to 1; 1 if no state sync is running.
-    pub state_copied: f64,
+    pub state_sync_ratio: f64,
 }
 
 /// The node's conditions, in the same metric as the registry's.
@@ -68,7 +70,7 @@ pub struct Sample {
 struct ConditionGauges(Family<ConditionLabels, IntegerGauge>);
 
 impl ConditionGauges {
-    fn declare(&self, catalog: &mut Catalog<'_>) {
+    fn declare(&self, catalog: &mut MetricCatalog<'_>) {
         catalog.gauge(
             CONDITIONS_METRIC,
             &CONDITION_LABELS,
@@ -86,28 +88,28 @@ impl ConditionGauges {
 }
 
 #[derive(Debug, Default)]
-struct Gauges {
+struct NodeGauges {
     conditions: ConditionGauges,
     height: IntegerGauge,
-    highest_known: IntegerGauge,
+    highest_peer_height: IntegerGauge,
     oldest_block: IntegerGauge,
-    copied_accounts: IntegerGauge,
-    base_fee: Gauge<f64, AtomicU64>,
+    state_sync_accounts: IntegerGauge,
+    base_fee_wei: Gauge<f64, AtomicU64>,
     epoch: IntegerGauge,
     round: IntegerGauge,
-    work_waiting: SecondsGauge,
+    transaction_wait_time: SecondsGauge,
     peers: IntegerGauge,
     reachable_peers: IntegerGauge,
     pool_transactions: IntegerGauge,
     is_validator: IntegerGauge,
     is_voting: IntegerGauge,
     is_syncing: IntegerGauge,
-    state_copied: Gauge<f64, AtomicU64>,
+    state_sync_ratio: Gauge<f64, AtomicU64>,
     misbehaving_validators: IntegerGauge,
     damaged_blocks: IntegerGauge,
     proposal_faults: Family<FaultLabels, Counter>,
     missed_rounds: Family<ValidatorLabel, Counter>,
-    round_trips: Family<ValidatorLabel, SecondsGauge>,
+    round_trip_times: Family<ValidatorLabel, SecondsGauge>,
     vote_latencies: Family<ValidatorLabel, SecondsGauge>,
     votes_missing: Family<ValidatorLabel, SecondsGauge>,
     resident_memory_bytes: IntegerGauge,
@@ -115,8 +117,8 @@ struct Gauges {
     data_free_bytes: IntegerGauge,
 }
 
-impl Gauges {
-    fn declare(&self, catalog: &mut Catalog<'_>) {
+impl NodeGauges {
+    fn declare(&self, catalog: &mut MetricCatalog<'_>) {
         self.conditions.declare(catalog);
 
         let integer_gauges = [
@@ -124,7 +126,7 @@ impl Gauges {
             (
                 "axolotl_highest_known_height",
                 "Highest head that a peer reported; 0 until one has",
-                &self.highest_known,
+                &self.highest_peer_height,
             ),
             (
                 "axolotl_oldest_block",
@@ -134,7 +136,7 @@ impl Gauges {
             (
                 "axolotl_copied_accounts",
                 "Accounts received by state sync; 0 when none is running",
-                &self.copied_accounts,
+                &self.state_sync_accounts,
             ),
             ("axolotl_epoch", "Epoch of the next block", &self.epoch),
             (
@@ -202,25 +204,25 @@ impl Gauges {
             "axolotl_base_fee_wei",
             &[],
             "Base fee per gas of the head",
-            self.base_fee.clone(),
+            self.base_fee_wei.clone(),
         );
         catalog.gauge(
             "axolotl_work_waiting_seconds",
             &[],
             "Time that transactions have been waiting without a block; 0 when none are waiting",
-            self.work_waiting.clone(),
+            self.transaction_wait_time.clone(),
         );
         catalog.gauge(
             "axolotl_state_copied_ratio",
             &[],
             "Progress of state sync, 0 to 1; 1 when none is running",
-            self.state_copied.clone(),
+            self.state_sync_ratio.clone(),
         );
         catalog.gauge(
             "axolotl_validator_round_trip_seconds",
             &["validator"],
             "Round-trip time to each other validator",
-            self.round_trips.clone(),
+            self.round_trip_times.clone(),
         );
         catalog.gauge(
             "axolotl_validator_vote_latency_seconds",
@@ -248,18 +250,19 @@ impl Gauges {
         );
     }
 
-    fn set(&self, sample: &Sample) {
+    fn set(&self, sample: &NodeMetricsSample) {
         let status = &sample.status;
         self.conditions
             .set(status.conditions.as_deref().unwrap_or_default());
         self.height.set(status.height.0);
-        self.highest_known.set(sample.highest_known.0);
+        self.highest_peer_height.set(sample.highest_peer_height.0);
         self.oldest_block.set(status.oldest_block.0);
-        self.copied_accounts.set(sample.copied_accounts);
-        self.base_fee.set(sample.base_fee as f64);
+        self.state_sync_accounts.set(sample.state_sync_accounts);
+        self.base_fee_wei.set(sample.base_fee_wei as f64);
         self.epoch.set(status.epoch.0);
         self.round.set(status.round.0.into());
-        self.work_waiting.set(sample.work_waiting.as_secs_f64());
+        self.transaction_wait_time
+            .set(sample.transaction_wait_time.as_secs_f64());
         self.peers.set(status.peer_count as u64);
         self.reachable_peers
             .set(status.reachable_peers.len() as u64);
@@ -267,14 +270,14 @@ impl Gauges {
         self.is_validator.set(status.is_validator.into());
         self.is_voting.set(status.voting.into());
         self.is_syncing.set(status.syncing.into());
-        self.state_copied.set(sample.state_copied);
+        self.state_sync_ratio.set(sample.state_sync_ratio);
         self.misbehaving_validators
             .set(status.equivocators.len() as u64);
         self.damaged_blocks.set(status.damaged_blocks as u64);
         self.set_latencies(&status.validator_latencies);
 
         // The engine keeps the totals, so the counters are overwritten instead of incremented.
-        for (validator, count) in &sample.missed_rounds {
+        for (validator, count) in &sample.missed_rounds_by_proposer {
             let label = [("validator", validator.to_string())];
             let counter = self.missed_rounds.get_or_create(&label);
             counter.inner().store(*count, Ordering::Relaxed);
@@ -309,14 +312,14 @@ impl Gauges {
 
     fn set_latencies(&self, reports: &[LatencyReport]) {
         // Clear the old series, so that validators of earlier epochs disappear.
-        self.round_trips.clear();
+        self.round_trip_times.clear();
         self.vote_latencies.clear();
 
         let seconds = |us: u64| Duration::from_micros(us).as_secs_f64();
         for report in reports {
             let label = [("validator", report.validator.to_string())];
             if let Some(us) = report.round_trip_us {
-                self.round_trips.get_or_create(&label).set(seconds(us));
+                self.round_trip_times.get_or_create(&label).set(seconds(us));
             }
             if let Some(us) = report.median_prevote_delay_us {
                 self.vote_latencies.get_or_create(&label).set(seconds(us));
@@ -327,26 +330,26 @@ impl Gauges {
 
 /// Metrics of one node.
 pub struct Metrics {
-    registry: Mutex<Registry>,
-    gauges: Gauges,
+    prometheus_registry: Mutex<Registry>,
+    gauges: NodeGauges,
     data_dir: PathBuf,
 }
 
 impl Metrics {
     /// Registers the gauges; `registry` holds the metrics of the node's parts already.
     pub fn new(mut registry: Registry, data_dir: PathBuf) -> Arc<Self> {
-        let gauges = Gauges::default();
-        gauges.declare(&mut Catalog::new(&mut registry));
+        let gauges = NodeGauges::default();
+        gauges.declare(&mut MetricCatalog::new(&mut registry));
         Arc::new(Self {
-            registry: Mutex::new(registry),
+            prometheus_registry: Mutex::new(registry),
             gauges,
             data_dir,
         })
     }
 
     /// Returns the current metrics in the OpenMetrics text format.
-    pub fn text(&self, sample: Option<&Sample>) -> String {
-        let registry = self.registry.lock();
+    pub fn text(&self, sample: Option<&NodeMetricsSample>) -> String {
+        let registry = self.prometheus_registry.lock();
         if let Some(sample) = sample {
             self.gauges.set(sample);
         }
@@ -367,7 +370,7 @@ impl Metrics {
 pub(crate) fn text_while_starting(why: Option<Unready>) -> String {
     let mut registry = Registry::default();
     let gauges = ConditionGauges::default();
-    gauges.declare(&mut Catalog::new(&mut registry));
+    gauges.declare(&mut MetricCatalog::new(&mut registry));
 
     let condition = why.map(|why| NodeFault::Unready(why).raise());
     gauges.set(condition.as_slice());
@@ -381,18 +384,18 @@ fn to_text(registry: &Registry) -> String {
 }
 
 /// Returns the declarations of all metrics of a node.
-pub fn declared() -> Vec<Declaration> {
+pub fn declared() -> Vec<MetricDeclaration> {
     declarations(|catalog| {
-        Gauges::default().declare(catalog);
+        NodeGauges::default().declare(catalog);
         ChainMetrics::default().declare(catalog);
         EngineMetrics::default().declare(catalog);
         PoolCounters::default().declare(catalog);
         axolotl_network::declare_metrics(catalog);
         RpcMetrics::default().declare(catalog);
-        Spans::default().declare(catalog);
-        Expiry::default().declare(catalog);
+        SpanCollector::default().declare(catalog);
+        CertificateExpiry::default().declare(catalog);
         TokenMetrics::default().declare(catalog);
-        Refusals::default().declare(catalog);
+        RefusalRecorder::default().declare(catalog);
         EmbeddedMetrics::default().declare(catalog);
     })
 }

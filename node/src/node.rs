@@ -22,17 +22,17 @@ use axolotl_engine::{
     sync,
 };
 use axolotl_network::Network;
-use axolotl_service::tls::Expiry;
+use axolotl_service::tls::CertificateExpiry;
 use axolotl_storage::DataDir;
 use axolotl_txpool::TxPool;
 use tokio::sync::{Notify, watch};
 
 use crate::{
     admin::Readiness,
-    catch_up::Pace,
+    catch_up::CatchUpEstimator,
     follow::{self, Follower},
-    history::History,
-    metrics::Sample,
+    history::HistoryRetention,
+    metrics::NodeMetricsSample,
     progress::BlockProgress,
     release::VERSIONS,
     resources::ResourceMeter,
@@ -50,43 +50,43 @@ pub(crate) struct Node {
     pub(crate) label: watch::Sender<NodeId>,
     pub(crate) volume_id: VolumeId,
     pub(crate) incarnation: u64,
-    pub(crate) key: PublicKey,
+    pub(crate) public_key: PublicKey,
     pub(crate) chain: Chain,
     pub(crate) txpool: TxPool,
     /// The epoch in which the txpools of peers were last [copied](crate::pool_sync), or `None`
     /// before the first copy.
-    pub(crate) pool_epoch: watch::Sender<Option<Epoch>>,
+    pub(crate) last_pool_copy_epoch: watch::Sender<Option<Epoch>>,
     pub(crate) network: Network,
     pub(crate) engine: Engine,
     pub(crate) sync: sync::SyncHandle,
     /// Where the node gets the blocks that it lacks.
-    pub(crate) sources: sync::ChainDataSources,
+    pub(crate) chain_data_sources: sync::ChainDataSources,
     /// Which epochs are known from the registry.
-    pub(crate) trust: sync::StateSyncTrust,
+    pub(crate) state_sync_trust: sync::StateSyncTrust,
     /// Which blocks the node is to hold.
-    pub(crate) history: History,
+    pub(crate) history_retention: HistoryRetention,
     /// Whether the node is configured to keep all state.
     pub(crate) keeps_all_state: bool,
-    pub(crate) data: Arc<DataDir>,
+    pub(crate) data_dir: Arc<DataDir>,
     /// How fast the node catches up.
-    pub(crate) pace: Pace,
+    pub(crate) catch_up_estimator: CatchUpEstimator,
     /// What the process uses of the machine.
-    pub(crate) resources: ResourceMeter,
+    pub(crate) resource_meter: ResourceMeter,
     /// Triggers an immediate heartbeat when notified.
-    pub(crate) prompt: Arc<Notify>,
+    pub(crate) heartbeat_trigger: Arc<Notify>,
     /// Committed transactions, and how long they waited.
-    pub(crate) commits: CommitMeter,
+    pub(crate) commit_meter: CommitMeter,
     /// Whether new blocks arrive.
-    pub(crate) progress: watch::Sender<BlockProgress>,
+    pub(crate) block_progress: watch::Sender<BlockProgress>,
     /// The expiry of the TLS certificate for JSON-RPC.
-    pub(crate) certificate: Expiry,
+    pub(crate) rpc_certificate_expiry: CertificateExpiry,
     /// The upstreams, if this node is a follower.
     pub(crate) follower: Option<Arc<Follower>>,
 }
 
 impl Node {
     /// Returns how long work may wait by design, because of the minimum interval between blocks.
-    pub(crate) fn block_pause(&self) -> Duration {
+    pub(crate) fn min_block_interval(&self) -> Duration {
         let params = self.chain.params_above(&self.chain.head());
         Duration::from_millis(params.min_block_interval_ms)
     }
@@ -111,13 +111,13 @@ impl Node {
         let damaged_blocks = damaged_blocks + usize::from(self.lost_block().is_some());
         let readiness = self.readiness();
         let syncing = self.is_syncing_if(|| readiness.lacks_blocks());
-        let halted = self.progress.borrow().halted.clone();
+        let halted = self.block_progress.borrow().current_halt.clone();
         let hung = self.engine.is_hung().then_some(UnfitToVoteReason::Hung);
 
         NodeSelfStatus {
             node_id: Some(self.label()),
-            public_key: self.key,
-            peer_id: self.key.peer_id(),
+            public_key: self.public_key,
+            peer_id: self.public_key.peer_id(),
             volume_id: self.volume_id,
             incarnation: self.incarnation,
             software_version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -202,7 +202,7 @@ impl Node {
 
     /// Returns the stored blocks that are known to be damaged or to lack their receipts. Ranges are
     /// merged to fit [`MAX_GAPS`], so they may include intact blocks.
-    pub(crate) fn gaps(&self) -> BlockRanges {
+    pub(crate) fn unusable_blocks(&self) -> BlockRanges {
         let damaged = BlockRanges::from_iter(
             self.chain
                 .repairs()
@@ -217,13 +217,13 @@ impl Node {
     }
 
     /// Returns the planned records that wait for a block.
-    pub(crate) fn waiting(&self) -> Vec<PendingRecordStatus> {
+    pub(crate) fn pending_records(&self) -> Vec<PendingRecordStatus> {
         self.engine.status().borrow().pending_records.clone()
     }
 
     /// Returns the last pending record that is a governance proposal for the epoch of `validators`.
     pub(crate) fn open_proposal(&self, validators: &ValidatorSet) -> Option<PendingRecordStatus> {
-        self.waiting()
+        self.pending_records()
             .into_iter()
             .rfind(|change| ProposedChange::of(validators, &change.signed_record.record).is_some())
     }
@@ -273,7 +273,7 @@ impl Node {
         let arrivals = self.engine.vote_arrivals().votes;
         arrivals
             .iter()
-            .filter(|arrival| arrival.validator != self.key)
+            .filter(|arrival| arrival.validator != self.public_key)
             .map(report)
             .collect()
     }
@@ -290,22 +290,22 @@ impl Node {
         let arrivals = self.engine.vote_arrivals().votes;
         arrivals
             .iter()
-            .filter(|arrival| arrival.validator != self.key)
+            .filter(|arrival| arrival.validator != self.public_key)
             .filter(|arrival| arrival.round_trip.is_some() || arrival.prevote_delay.is_some())
             .map(report)
             .collect()
     }
 
     /// Returns the lowest block that the node is to hold.
-    pub(crate) fn floor(&self) -> Height {
-        self.history
+    pub(crate) fn lowest_height_to_hold(&self) -> Height {
+        self.history_retention
             .floor(self.chain.origin(), self.chain.head().height())
     }
 
     /// Returns whether blocks that the node should hold are missing below its oldest one. Blocks
     /// that it has pruned do not count as missing.
     pub(crate) fn lacks_history(&self) -> bool {
-        self.chain.oldest_block() > self.floor()
+        self.chain.oldest_block() > self.lowest_height_to_hold()
     }
 
     /// Returns whether the chain has newer blocks than this node.
@@ -333,11 +333,12 @@ impl Node {
             origin.first_block()
         };
 
-        self.pace.step(Instant::now(), &sync, origin, head, oldest)
+        self.catch_up_estimator
+            .step(Instant::now(), &sync, origin, head, oldest)
     }
 
     /// Returns what a scrape of the metrics reads.
-    pub(crate) fn sample(&self, status: NodeSelfStatus) -> Sample {
+    pub(crate) fn sample(&self, status: NodeSelfStatus) -> NodeMetricsSample {
         let (work_pending_since, missed_rounds) = {
             let status = self.engine.status();
             let engine = status.borrow();
@@ -348,21 +349,21 @@ impl Node {
         };
         let copied = self.sync.status().borrow().state_sync_progress;
 
-        Sample {
+        NodeMetricsSample {
             status,
-            highest_known: self.highest_known(),
-            copied_accounts: copied.map_or(0, |copied| copied.accounts),
-            missed_rounds,
-            base_fee: self
+            highest_peer_height: self.highest_known(),
+            state_sync_accounts: copied.map_or(0, |copied| copied.received_accounts),
+            missed_rounds_by_proposer: missed_rounds,
+            base_fee_wei: self
                 .chain
                 .head()
                 .header
                 .base_fee_per_gas
                 .unwrap_or_default(),
-            work_waiting: work_pending_since.map_or(Duration::ZERO, |since| {
-                since.elapsed().saturating_sub(self.block_pause())
+            transaction_wait_time: work_pending_since.map_or(Duration::ZERO, |since| {
+                since.elapsed().saturating_sub(self.min_block_interval())
             }),
-            state_copied: match self.catching_up() {
+            state_sync_ratio: match self.catching_up() {
                 Some(CatchUpProgress::State { percent, .. }) => f64::from(percent) / 100.0,
                 _ => 1.0,
             },
@@ -377,9 +378,11 @@ impl Node {
     /// Waits until all transactions from this node's clients are in blocks. Once the node has
     /// stopped, nobody sends them to leaders again, and a leader that lacks one cannot include the
     /// later transactions of its sender either.
-    pub(crate) async fn clients_settled(&self) {
+    pub(crate) async fn wait_for_client_transactions(&self) {
         let mut engine = self.engine.status();
-        while !self.txpool.own_before(u64::MAX, 1).is_empty() && engine.changed().await.is_ok() {}
+        while !self.txpool.own_transactions_before(u64::MAX, 1).is_empty()
+            && engine.changed().await.is_ok()
+        {}
     }
 
     /// Returns the height that the node must reach before it may answer that a transaction has no
@@ -397,7 +400,7 @@ impl Node {
         let head = self.chain.head();
         let connected = self.network.connected();
         let validators = &head.validators;
-        let is_validator = validators.contains(&self.key);
+        let is_validator = validators.contains(&self.public_key);
         let connected_validators = connected
             .iter()
             .filter(|key| validators.contains(key))
@@ -408,7 +411,7 @@ impl Node {
         if self.engine.is_hung() {
             Readiness::Starting(Unready::Hung)
         } else if let Some(follower) = &self.follower {
-            let halt = self.progress.borrow().halted.clone();
+            let halt = self.block_progress.borrow().current_halt.clone();
             let is_blocked_by_pruning = sync.borrow().is_blocked_by_pruning;
             follow::readiness(
                 follower,
@@ -430,7 +433,7 @@ impl Node {
                 validators: validators.len(),
                 quorum: validators.quorum(),
             })
-        } else if self.pool_epoch.borrow().is_none() {
+        } else if self.last_pool_copy_epoch.borrow().is_none() {
             Readiness::Starting(Unready::SyncingPool)
         } else if let Some(target) = self.awaited_height(head.height()) {
             let height = head.height();

@@ -66,7 +66,7 @@ pub(crate) async fn run(
             next_catch_up_copy_at = Instant::now() + CATCH_UP_INTERVAL;
         }
         validators_at_last_copy = validators;
-        node.pool_epoch
+        node.last_pool_copy_epoch
             .send_replace(Some(validators_at_last_copy.epoch()));
 
         // Wait for a new epoch, for the node to fall behind, or until a postponed copy is due.

@@ -4,13 +4,13 @@ use std::{num::NonZero, process::ExitCode, thread};
 
 use axolotl_common::error_chain;
 use axolotl_service::telemetry;
-use axolotl_settings::Faults;
+use axolotl_settings::ConfigurationFaults;
 use rustix::{
     process::{Resource, getrlimit, setrlimit},
     thread::disable_transparent_huge_pages,
 };
 
-use crate::{app, config::Config, registry_link::is_final, resources::is_disk_full};
+use crate::{app, config::Config, registry_link::forbids_restart, resources::is_disk_full};
 
 /// The base log filter. It quiets libraries that log every vote and every connection at `info`,
 /// unless the configured filter names them.
@@ -23,7 +23,7 @@ const MAX_RUNTIME_THREADS: usize = 2;
 
 /// Runs a node to its end. `warnings` about its settings go to its log.
 pub fn run(config: Config, warnings: &[String]) -> ExitCode {
-    telemetry::init(config.log_format, QUIET_LIBRARIES, &config.log);
+    telemetry::init(config.log_format, QUIET_LIBRARIES, &config.log_filter);
 
     // Disable huge pages, because one that is barely used still stays resident as a whole. The call
     // fails on a kernel without huge pages, where there is nothing to turn off.
@@ -38,7 +38,7 @@ pub fn run(config: Config, warnings: &[String]) -> ExitCode {
         return ExitCode::FAILURE;
     }
 
-    let end_message_file = config.end_message_file.clone();
+    let end_message_file = config.fatal_error_file.clone();
     let data_dir = config.data_dir.clone();
     let disk_full_code = config.disk_full_exit_code;
     let outcome = runtime().and_then(|runtime| {
@@ -57,14 +57,14 @@ pub fn run(config: Config, warnings: &[String]) -> ExitCode {
 
             // Container engines restart a process that failed. If the node must stay down, write
             // the reason to a file and exit with code 0.
-            if let Some(file) = end_message_file.filter(|_| is_final(&error)) {
+            if let Some(file) = end_message_file.filter(|_| forbids_restart(&error)) {
                 match std::fs::write(&file, format!("other_process: {text}")) {
                     Ok(()) => return ExitCode::SUCCESS,
                     Err(error) => tracing::error!(%error, "END_MESSAGE_FILE {}", file.display()),
                 }
             }
 
-            if error.downcast_ref::<Faults>().is_some() {
+            if error.downcast_ref::<ConfigurationFaults>().is_some() {
                 ExitCode::from(EXIT_CONFIG)
             } else if is_disk_full(&error, &data_dir) {
                 ExitCode::from(disk_full_code.get())
@@ -83,17 +83,17 @@ const MIN_OPEN_FILES: u64 = 64;
 #[error(
     "the limit of open files is {0}, and at least {MIN_OPEN_FILES} are needed: raise it (`ulimit -n`)"
 )]
-struct TooFewFiles(u64);
+struct OpenFileLimitTooLow(u64);
 
 /// Raises the limit of open files to what the system allows. The default limit is too low for a
 /// server with many clients.
-fn raise_open_file_limit() -> Result<(), TooFewFiles> {
+fn raise_open_file_limit() -> Result<(), OpenFileLimitTooLow> {
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
     // A limit that cannot be raised is checked below.
     let _ = setrlimit(Resource::Nofile, limit);
     match getrlimit(Resource::Nofile).current {
-        Some(max) if max < MIN_OPEN_FILES => Err(TooFewFiles(max)),
+        Some(max) if max < MIN_OPEN_FILES => Err(OpenFileLimitTooLow(max)),
         _ => Ok(()),
     }
 }

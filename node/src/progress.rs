@@ -17,9 +17,9 @@ const PAST_HALT_TTL: Duration = Duration::from_secs(600);
 #[derive(Clone, Debug, Default)]
 pub(crate) struct BlockProgress {
     /// Whether even an idle chain would have made a block by now.
-    pub(crate) is_overdue: bool,
+    pub(crate) is_block_overdue: bool,
     /// The current halt, if this node has had no block for longer than the halt threshold.
-    pub(crate) halted: Option<Box<ChainHalt>>,
+    pub(crate) current_halt: Option<Box<ChainHalt>>,
     /// A recent halt of the whole chain.
     pub(crate) past_halt: Option<Box<ChainHalt>>,
 }
@@ -77,9 +77,9 @@ pub(crate) async fn run(
         unconfirmed_halt = halted.clone().or(unconfirmed_halt);
 
         progress.send_replace(BlockProgress {
-            is_overdue: time_without_block
+            is_block_overdue: time_without_block
                 > Duration::from_millis(empty_block_interval_ms) + CHECK_INTERVAL,
-            halted,
+            current_halt: halted,
             past_halt: past_halt.clone().map(|(_, halt)| halt),
         });
     }

@@ -21,7 +21,7 @@ use tokio::{
     time::{MissedTickBehavior, interval},
 };
 
-use crate::{config::Retention, history::HistoryRequest, node::Node};
+use crate::{config::BlockRetention, history::HistoryRequest, node::Node};
 
 /// The interval of pruning by `HISTORY_BLOCKS`. Blocks are dropped in segments of 256 MiB, which
 /// take at least minutes to fill.
@@ -45,7 +45,7 @@ pub(crate) async fn run(
     prune_timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut measure_timer = interval(MEASURE_INTERVAL);
     measure_timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let has_budget = pruner.node.history.budget().is_some();
+    let has_budget = pruner.node.history_retention.budget().is_some();
 
     loop {
         tokio::select! {
@@ -71,7 +71,8 @@ impl Pruner {
         let Some(needed) = self.lowest_needed_height() else {
             return Ok(());
         };
-        let Retention::Blocks(retained_blocks) = self.node.history.retention() else {
+        let BlockRetention::Blocks(retained_blocks) = self.node.history_retention.retention()
+        else {
             return Ok(());
         };
 
@@ -89,7 +90,7 @@ impl Pruner {
     ) -> anyhow::Result<()> {
         self.measure().await?;
 
-        let history = &self.node.history;
+        let history = &self.node.history_retention;
         let excess = history.budget().map_or(0, |budget| budget.excess_bytes());
         let permitted = prunable_below(
             self.node.chain.origin(),
@@ -114,12 +115,12 @@ impl Pruner {
 
     async fn promise(&self) -> anyhow::Result<()> {
         let node = Arc::clone(&self.node);
-        spawn_blocking(move || node.history.promise()).await?
+        spawn_blocking(move || node.history_retention.promise()).await?
     }
 
     async fn measure(&self) -> anyhow::Result<()> {
         let node = Arc::clone(&self.node);
-        Ok(spawn_blocking(move || node.history.measure()).await?)
+        Ok(spawn_blocking(move || node.history_retention.measure()).await?)
     }
 
     /// Returns the heights that each connected peer holds.
@@ -127,10 +128,10 @@ impl Pruner {
         let peers = self.node.network.peers();
         peers
             .iter()
-            .filter(|peer| peer.connected)
+            .filter(|peer| peer.is_connected)
             .filter_map(|peer| {
                 let status = peer.status.as_ref()?;
-                Some((peer.key, status.oldest..=status.height))
+                Some((peer.key, status.oldest_height..=status.height))
             })
             .collect()
     }
@@ -145,7 +146,7 @@ impl Pruner {
         }
 
         let validator_sets = [Some(&*head.validators), head.previous_validators.as_deref()];
-        if self.node.history.budget().is_some() {
+        if self.node.history_retention.budget().is_some() {
             self.validator_heads.forget_replaced(&validator_sets);
         }
 
@@ -156,7 +157,7 @@ impl Pruner {
             .collect();
         self.validator_heads.lowest_needed_height(
             self.started_at.elapsed(),
-            &self.node.key,
+            &self.node.public_key,
             &validator_sets,
             &peer_heads,
         )

@@ -15,7 +15,7 @@ use axolotl_engine::{
     engine::repair_from_log,
     sync::{ChainDataSource, ChainDataSources, add_failures, require_speed},
 };
-use axolotl_network::{Fault, speed::MinSpeed};
+use axolotl_network::{PeerFault, speed::MinSpeed};
 use tokio::time::timeout;
 
 /// First pause before the peers are asked again for a block that none of them provided.
@@ -112,7 +112,7 @@ pub(crate) async fn restore_receipts(
                 .into_iter()
                 .filter(|offer| offer.held_blocks.contains(height));
             let mut is_restored = false;
-            let mut candidates = Candidates::new(offers.map(|offer| offer.source));
+            let mut candidates = UntriedBlockSources::new(offers.map(|offer| offer.source));
             while let Some((source, found)) = candidates.next_copy(&chain, &sources, height).await {
                 if found.receipts.is_some() {
                     is_restored = try_replace_block(&chain, &*source, height, found).await?;
@@ -165,7 +165,8 @@ async fn repair_from_sources(
 
     // Ask even the sources that offer only newer blocks, because every node keeps the blocks that
     // start epochs.
-    let mut candidates = Candidates::new(sources.offers().into_iter().map(|offer| offer.source));
+    let mut candidates =
+        UntriedBlockSources::new(sources.offers().into_iter().map(|offer| offer.source));
     while let Some((source, found)) = candidates.next_copy(chain, sources, height).await {
         if found.receipts.is_none() {
             without_receipts.get_or_insert((source, found));
@@ -184,9 +185,9 @@ async fn repair_from_sources(
 }
 
 /// The sources that have yet to be asked for a block, each with the speed that it must keep.
-struct Candidates(VecDeque<(Arc<dyn ChainDataSource>, MinSpeed)>);
+struct UntriedBlockSources(VecDeque<(Arc<dyn ChainDataSource>, MinSpeed)>);
 
-impl Candidates {
+impl UntriedBlockSources {
     fn new(sources: impl Iterator<Item = Arc<dyn ChainDataSource>>) -> Self {
         Self(
             sources
@@ -224,7 +225,7 @@ async fn fetch(
     let block = source.blocks(height, 1).await.ok()?.pop()?;
     let receipts = source.receipts(height, 1).await;
     let mut found = UnverifiedBlock {
-        block: block.block,
+        block: block.encoded_block,
         proof: block.proof,
         receipts: receipts.unwrap_or_default().pop(),
         revert_reasons: None,
@@ -247,7 +248,7 @@ async fn try_replace_block(
         Ok(()) => Ok(true),
         Err(error @ StorageError::Repair { .. }) => {
             tracing::warn!(peer = %source, %error, "a peer sent an invalid replacement for a damaged block");
-            source.charge(Fault::InvalidBlock);
+            source.charge(PeerFault::InvalidBlock);
             Ok(false)
         }
         // The block that started this epoch is damaged too. The failed attempt has added it to the

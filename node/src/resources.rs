@@ -23,13 +23,13 @@ const MIN_READING_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct ResourceMeter {
     data_dir: PathBuf,
-    finality: FinalityTimes,
-    reads: ReadTimes,
-    last_reading: Mutex<Reading>,
+    finality_times: FinalityTimes,
+    read_times: ReadTimes,
+    last_reading: Mutex<ResourceReading>,
 }
 
 #[derive(Debug)]
-struct Reading {
+struct ResourceReading {
     taken_at: Instant,
     total_cpu_time: Duration,
     usage: Option<NodeResourceUsage>,
@@ -38,15 +38,15 @@ struct Reading {
 impl ResourceMeter {
     /// Starts measuring this process.
     pub(crate) fn new(data_dir: PathBuf, finality: FinalityTimes, reads: ReadTimes) -> Self {
-        let baseline = Reading {
+        let baseline = ResourceReading {
             taken_at: Instant::now(),
             total_cpu_time: proc_fs::cpu_time(std::process::id()).unwrap_or_default(),
             usage: None,
         };
         Self {
             data_dir,
-            finality,
-            reads,
+            finality_times: finality,
+            read_times: reads,
             last_reading: Mutex::new(baseline),
         }
     }
@@ -75,7 +75,7 @@ impl ResourceMeter {
         let percent = 100 * cpu_time_in_period.as_millis() / period.as_millis();
 
         let disk = rustix::fs::statvfs(&self.data_dir).ok()?;
-        *last = Reading {
+        *last = ResourceReading {
             taken_at: now,
             total_cpu_time,
             usage: Some(NodeResourceUsage {
@@ -85,8 +85,8 @@ impl ResourceMeter {
                 disk_total_bytes: disk.f_blocks.saturating_mul(disk.f_frsize),
                 disk_id: (disk.f_fsid ^ (disk.f_fsid >> 32)) as u32,
                 data_directory_bytes: data_bytes(&self.data_dir),
-                read_load: self.reads.take(period),
-                finality_latency: self.finality.summary(now),
+                read_load: self.read_times.take(period),
+                finality_latency: self.finality_times.summary(now),
             }),
         };
         last.usage

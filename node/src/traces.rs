@@ -3,8 +3,8 @@
 
 use std::{sync::Arc, time::SystemTime};
 
-use axolotl_metrics::spans::{Span, Spans, Stage};
-use axolotl_service::traces::Exporter;
+use axolotl_metrics::spans::{SpanCollector, TraceSpan, TraceStage};
+use axolotl_service::traces::SpanExporter;
 use reqwest::Url;
 use tokio::sync::watch;
 
@@ -16,13 +16,13 @@ use crate::{admin::Readiness, node::Node};
 /// When the HTTP client cannot be created.
 pub(crate) fn run(
     collector: &Url,
-    spans: Spans,
+    spans: SpanCollector,
     node: Arc<Node>,
     started: SystemTime,
     readiness: watch::Receiver<Readiness>,
 ) -> reqwest::Result<impl Future<Output = anyhow::Result<()>> + Send + use<>> {
     let label = node.label.subscribe();
-    let exporter = Exporter::new(collector, spans.clone(), "axolotl-node", label)?;
+    let exporter = SpanExporter::new(collector, spans.clone(), "axolotl-node", label)?;
     Ok(async move {
         tokio::join!(exporter.run(), trace_join(node, spans, started, readiness));
         Ok(())
@@ -33,12 +33,12 @@ pub(crate) fn run(
 /// restarts with its data, or that is a validator already.
 async fn trace_join(
     node: Arc<Node>,
-    spans: Spans,
+    spans: SpanCollector,
     started: SystemTime,
     mut readiness: watch::Receiver<Readiness>,
 ) {
     let is_restart = node.incarnation > 1;
-    if is_restart || node.chain.head().validators.contains(&node.key) {
+    if is_restart || node.chain.head().validators.contains(&node.public_key) {
         return;
     }
 
@@ -47,10 +47,10 @@ async fn trace_join(
         .join_trace(&node.chain.spec().chain.genesis_hash)
         .0;
     // Records a span that ends at this moment, and returns its end as the start of the next span.
-    let record_span = |stage: Stage, start: SystemTime| {
+    let record_span = |stage: TraceStage, start: SystemTime| {
         let end = SystemTime::now();
-        spans.push(Span {
-            trace,
+        spans.push(TraceSpan {
+            trace_hash: trace,
             stage,
             start,
             end,
@@ -59,17 +59,17 @@ async fn trace_join(
         end
     };
 
-    let registered_at = record_span(Stage::Registration, started);
+    let registered_at = record_span(TraceStage::Registration, started);
 
     let caught_up = readiness.wait_for(|readiness| *readiness == Readiness::Ready);
     if caught_up.await.is_err() {
         return;
     }
-    let caught_up_at = record_span(Stage::CatchUp, registered_at);
+    let caught_up_at = record_span(TraceStage::CatchUp, registered_at);
 
     let mut heads = node.chain.subscribe();
-    let seated = heads.wait_for(|head| head.validators.contains(&node.key));
+    let seated = heads.wait_for(|head| head.validators.contains(&node.public_key));
     if seated.await.is_ok() {
-        record_span(Stage::Seat, caught_up_at);
+        record_span(TraceStage::Seat, caught_up_at);
     }
 }

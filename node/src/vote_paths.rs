@@ -10,7 +10,7 @@ use axolotl_common::{PublicKey, crypto::random_bytes};
 use axolotl_consensus::SignedVote;
 use axolotl_network::{
     PeerInfo,
-    vote_paths::{RepairStep, Seen, View, VotePaths, VotePosition},
+    vote_paths::{RepairStep, ValidatorObservation, VoteObservations, VotePaths, VotePosition},
 };
 use borsh::BorshDeserialize;
 
@@ -62,7 +62,7 @@ fn perform(node: &Node, step: RepairStep) {
 }
 
 /// Collects what this node currently sees of its own votes and those of the other validators.
-fn observe(node: &Node) -> View {
+fn observe(node: &Node) -> VoteObservations {
     let head = node.chain.head();
     let validators = &head.validators;
     let arrivals = node.engine.vote_arrivals();
@@ -73,7 +73,7 @@ fn observe(node: &Node) -> View {
         .members()
         .iter()
         .map(|member| member.public_key)
-        .filter(|key| *key != node.key);
+        .filter(|key| *key != node.public_key);
     let others = other_keys.map(|key| {
         let peer = peers.iter().find(|peer| peer.key == key);
         let arrival = arrivals
@@ -86,18 +86,21 @@ fn observe(node: &Node) -> View {
             .and_then(|peer| peer.status.as_ref())
             .filter(|status| status.epoch == validators.epoch());
         let is_expected_to_vote = status.is_some_and(|status| {
-            let is_sealed = status.sealed.is_some_and(|sealed| sealed >= status.epoch);
+            let is_sealed = status
+                .sealed_epoch
+                .is_some_and(|sealed| sealed >= status.epoch);
             let is_caught_up = status.height.0 + MAX_VOTER_LAG_BLOCKS >= head.height().0;
-            !status.unfit && !is_sealed && is_caught_up
+            !status.is_unfit && !is_sealed && is_caught_up
         });
 
-        Seen {
+        ValidatorObservation {
             key,
-            connected: peer.is_some_and(|peer| peer.connected),
-            missing_since: arrival
+            is_connected: peer.is_some_and(|peer| peer.is_connected),
+            votes_missing_since: arrival
                 .filter(|_| is_expected_to_vote)
                 .and_then(missing_since),
-            holds: status.and_then(|_| own_vote_held_by(peer?, &node.key)),
+            highest_own_vote_received: status
+                .and_then(|_| own_vote_held_by(peer?, &node.public_key)),
         }
     });
 
@@ -108,11 +111,11 @@ fn observe(node: &Node) -> View {
         .map(|arrival| arrival.last_seen_at)
         .max();
 
-    View {
-        signed: arrivals.last_signed.filter(|_| is_voting),
+    VoteObservations {
+        last_own_vote: arrivals.last_signed.filter(|_| is_voting),
         quiet_since: last_vote_at.filter(|_| arrivals.votes.iter().all(is_decided)),
-        quorum: validators.quorum(),
-        others: others.collect(),
+        quorum_size: validators.quorum(),
+        other_validators: others.collect(),
     }
 }
 
@@ -129,9 +132,9 @@ fn own_vote_held_by(
     own_key: &PublicKey,
 ) -> Option<(Instant, Option<VotePosition>)> {
     let status = peer.status.as_ref()?;
-    let received_at = peer.status_at?;
+    let received_at = peer.status_received_at?;
 
-    let vote = match &status.highest_vote_of_you {
+    let vote = match &status.receiver_highest_vote {
         Some(bytes) => Some(SignedVote::try_from_slice(bytes).ok()?.vote),
         None => None,
     };

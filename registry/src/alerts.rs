@@ -16,7 +16,7 @@ pub mod sender;
 use std::{fmt, time::Duration};
 
 use axolotl_common::registry_api::Event;
-use axolotl_service::{bearer::BearerToken, http_client::Trust};
+use axolotl_service::{bearer::BearerToken, http_client::TlsTrust};
 use tokio::{
     sync::{broadcast, mpsc, watch::Receiver},
     time::sleep,
@@ -24,11 +24,11 @@ use tokio::{
 
 use self::{
     book::{Alert, AlertBook, AlertStatus, Severity, is_planned},
-    message::Format,
-    sender::Sender,
+    message::AlertFormat,
+    sender::AlertSender,
 };
 use crate::{
-    metrics::Delivery,
+    metrics::AlertDeliveryResult,
     service::{Registry, ServiceError},
 };
 
@@ -43,17 +43,17 @@ const QUEUE: usize = 256;
 #[derive(Clone)]
 pub struct AlertSettings {
     /// Address that alerts are posted to. It may hold a secret, and is never logged.
-    pub url: reqwest::Url,
+    pub webhook_url: reqwest::Url,
     /// The key that signs alerts. Without a key, alerts are not signed.
-    pub secret: Option<BearerToken>,
+    pub signing_secret: Option<BearerToken>,
     /// CAs that the receiver's certificate may come from.
-    pub trust: Trust,
+    pub trusted_cas: TlsTrust,
     /// Proxy for an https receiver.
     pub proxy: Option<reqwest::Proxy>,
     /// Form of the messages.
-    pub format: Format,
+    pub format: AlertFormat,
     /// The minimum severity of the alerts that are sent.
-    pub least: Severity,
+    pub min_severity: Severity,
     /// Shortens the delays of alerts, for tests.
     pub timer_divisor: u32,
 }
@@ -62,7 +62,7 @@ impl fmt::Debug for AlertSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("AlertSettings")
             .field("format", &self.format)
-            .field("least", &self.least)
+            .field("least", &self.min_severity)
             .finish_non_exhaustive()
     }
 }
@@ -72,17 +72,17 @@ impl fmt::Debug for AlertSettings {
 /// that the store is lost.
 pub async fn run(registry: Registry, settings: AlertSettings, started: u64) {
     let (queue, alerts) = mpsc::channel(QUEUE);
-    let book = AlertBook::new(settings.least).divided_by(settings.timer_divisor);
-    let sender = match Sender::new(settings) {
+    let book = AlertBook::new(settings.min_severity).with_timer_divisor(settings.timer_divisor);
+    let sender = match AlertSender::new(settings) {
         Ok(sender) => sender,
         Err(error) => {
             tracing::error!(%error, "no alerts are sent: the HTTP client cannot be made");
-            registry.ending().cancelled().await;
+            registry.shutdown_token().cancelled().await;
             return;
         }
     };
 
-    let ending = registry.ending().clone();
+    let ending = registry.shutdown_token().clone();
     tokio::select! {
         () = ending.cancelled() => {}
         () = sender.run(alerts, registry.metrics()) => {}
@@ -119,7 +119,7 @@ pub async fn test(settings: AlertSettings) -> anyhow::Result<String> {
         message: "Test alert from Axolotl; no action is needed".to_owned(),
     };
 
-    let sender = Sender::new(settings)?;
+    let sender = AlertSender::new(settings)?;
     sender.post(sender.body(&alert)).await?;
     Ok("The receiver accepted a test alert.\n".to_owned())
 }
@@ -166,7 +166,7 @@ async fn watch(
         for alert in alerts.drain(..) {
             let code = alert.code.clone();
             if queue.try_send(alert).is_err() {
-                registry.metrics().alert(Delivery::Dropped);
+                registry.metrics().alert(AlertDeliveryResult::Dropped);
                 tracing::warn!(
                     code,
                     "an alert is dropped: {QUEUE} others wait for the receiver"

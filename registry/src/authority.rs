@@ -39,7 +39,7 @@ pub enum SecretError {
         /// File.
         path: PathBuf,
         /// Fault of the content.
-        fault: ContentFault,
+        fault: SecretFileFault,
     },
     /// A file of admin or read tokens cannot be used.
     #[error("{path}: {fault}")]
@@ -64,7 +64,7 @@ pub enum SecretError {
 
 /// A fault in the file of a secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ContentFault {
+pub enum SecretFileFault {
     /// The file holds no key, or it cannot be decrypted.
     #[error(transparent)]
     Key(#[from] KeyFileFault),
@@ -152,7 +152,7 @@ pub fn replace(path: &Path, mode: u32, content: &[u8]) -> Result<(), SecretError
 pub fn write_token(path: &Path, token: &Token) -> Result<(), SecretError> {
     let line = token.reveal();
     let is_unchanged =
-        read_if_there(path).is_ok_and(|existing| existing.as_deref() == Some(line.as_str()));
+        read_if_exists(path).is_ok_and(|existing| existing.as_deref() == Some(line.as_str()));
     if is_unchanged {
         return Ok(());
     }
@@ -160,7 +160,7 @@ pub fn write_token(path: &Path, token: &Token) -> Result<(), SecretError> {
 }
 
 /// Returns the trimmed content of a file, or `None` if the file does not exist.
-pub(crate) fn read_if_there(path: &Path) -> Result<Option<String>, SecretError> {
+pub(crate) fn read_if_exists(path: &Path) -> Result<Option<String>, SecretError> {
     match user_file::read(path) {
         Ok(text) => Ok(Some(text.trim().to_owned())),
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -174,7 +174,7 @@ pub(crate) fn read_if_there(path: &Path) -> Result<Option<String>, SecretError> 
 /// # Errors
 /// When the file cannot be read, holds no key, needs another password, or others may read it.
 pub fn read_key(path: &Path, password: Option<&str>) -> Result<Option<KeyPair>, SecretError> {
-    let Some(text) = read_if_there(path)?.map(Zeroizing::new) else {
+    let Some(text) = read_if_exists(path)?.map(Zeroizing::new) else {
         return Ok(None);
     };
 
@@ -191,7 +191,7 @@ pub fn read_key(path: &Path, password: Option<&str>) -> Result<Option<KeyPair>, 
     let others_have_access = mode & 0o007 != 0;
     if others_have_access {
         let mode = mode & 0o777;
-        return Err(content_error(ContentFault::Readable { mode }));
+        return Err(content_error(SecretFileFault::Readable { mode }));
     }
 
     let group_has_access = mode & 0o070 != 0;
@@ -287,7 +287,7 @@ pub fn read_or_make_bearer_token(
     write_if_absent(path, 0o400, hex::encode(random_bytes::<32>()).as_bytes())?;
     read_bearer_token(path, format)?.ok_or_else(|| SecretError::Content {
         path: path.to_owned(),
-        fault: ContentFault::Vanished,
+        fault: SecretFileFault::Vanished,
     })
 }
 
@@ -341,12 +341,12 @@ mod tests {
             let SecretError::Content { fault, .. } = &error else {
                 panic!("{error}");
             };
-            assert!(matches!(fault, ContentFault::Key(_)), "{error}");
+            assert!(matches!(fault, SecretFileFault::Key(_)), "{error}");
         }
     }
 
     #[test]
-    fn an_admin_token_is_made_or_read() {
+    fn an_admin_token_is_read_from_its_file_or_generated_if_the_file_is_missing() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("admin_token");
         let token = read_or_make_bearer_token(&path, TokenFormat::Admin).unwrap();
@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_replaces_another_one() {
+    fn writing_a_token_replaces_the_old_file_and_leaves_no_temporary_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("sub/join_token");
         let key = TokenDerivationKey::derive(&KeyPair::from_seed(&[9; 32]));

@@ -158,19 +158,19 @@ fn common_name(text: &str) -> DistinguishedName {
 }
 
 /// The keys that a registry derives from signatures of its authority key.
-pub struct Derived {
+pub struct AuthorityDerivedKeys {
     /// The certificate authority.
     pub ca: CertificateAuthority,
     /// The key from which all tokens derive. The tokens carry the hash of the CA.
-    pub tokens: TokenDerivationKey,
+    pub token_key: TokenDerivationKey,
 }
 
-impl Derived {
+impl AuthorityDerivedKeys {
     /// Derives the keys from the signatures over [`domain::TOKEN_KEY`] and [`domain::CA_KEY`].
     pub fn new(token_key: &[u8; 64], ca_key: &[u8; 64]) -> Self {
         let ca = CertificateAuthority::derive(ca_key);
         Self {
-            tokens: TokenDerivationKey::from_signature(token_key).with_ca(ca.hash()),
+            token_key: TokenDerivationKey::from_signature(token_key).with_ca(ca.hash()),
             ca,
         }
     }
@@ -187,11 +187,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_file_changes_only_with_the_key() {
+    fn the_ca_certificate_file_is_rewritten_only_if_the_key_changes_or_the_file_is_damaged() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("ca.pem");
         let published = |seed: u8| {
-            let ca = Derived::of(&KeyPair::from_seed(&[seed; 32])).ca;
+            let ca = AuthorityDerivedKeys::of(&KeyPair::from_seed(&[seed; 32])).ca;
             ca.publish(&path).unwrap();
             std::fs::read_to_string(&path).unwrap()
         };
@@ -203,8 +203,8 @@ mod tests {
     }
 
     #[test]
-    fn an_authority_key_has_one_ca() {
-        let of = |seed: u8| Derived::of(&KeyPair::from_seed(&[seed; 32])).ca;
+    fn the_same_authority_key_always_derives_the_same_certificate_authority() {
+        let of = |seed: u8| AuthorityDerivedKeys::of(&KeyPair::from_seed(&[seed; 32])).ca;
         assert_eq!(of(1).hash(), of(1).hash());
         assert_ne!(of(1).hash(), of(2).hash());
         assert!(of(1).pem().starts_with("-----BEGIN CERTIFICATE-----"));

@@ -17,26 +17,26 @@ use crate::{
 };
 
 /// What the background tasks need.
-pub struct Duties {
+pub struct BackgroundTaskSetup {
     /// Starts and stops nodes.
     pub runtime: Arc<dyn Runtime>,
     /// The changes that the runtime reports.
-    pub changes: mpsc::Receiver<RuntimeChange>,
+    pub runtime_changes: mpsc::Receiver<RuntimeChange>,
     /// Interval of the reconciler.
-    pub scale_interval: Duration,
+    pub reconcile_interval: Duration,
     /// Whether the recovery lease is in the store, which replicas share.
     pub has_stored_lease: bool,
     /// The command that signs records, if the authority key is kept outside the registry.
-    pub signing: Option<SigningCommand>,
+    pub signing_command: Option<SigningCommand>,
     /// Where alerts go.
     pub alerts: Option<AlertSettings>,
     /// The ID of the first event that may raise an alert; see [`alerts::run`].
-    pub started: u64,
+    pub first_alert_event_id: u64,
     /// The collector of traces.
-    pub traces: Option<Url>,
+    pub trace_collector_url: Option<Url>,
 }
 
-impl Duties {
+impl BackgroundTaskSetup {
     /// Spawns the tasks into `tasks`. The futures are boxed, so that they are compiled here and not
     /// in the caller.
     ///
@@ -65,21 +65,27 @@ impl Duties {
                 tasks.spawn(local_lease::keep(registry.clone(), Arc::clone(&runtime)).boxed());
             }
 
-            let reconciler =
-                Reconciler::new(registry.clone(), runtime, self.changes, self.scale_interval)
-                    .await?;
+            let reconciler = Reconciler::new(
+                registry.clone(),
+                runtime,
+                self.runtime_changes,
+                self.reconcile_interval,
+            )
+            .await?;
             tasks.spawn(reconciler.run().boxed());
             tasks.spawn(registry.clone().watch_deadlines().boxed());
             tasks.spawn(registry.clone().run_recovery().boxed());
 
-            if let Some(command) = self.signing {
+            if let Some(command) = self.signing_command {
                 tasks.spawn(signer_probe::run(registry.clone(), command.clone()).boxed());
                 tasks.spawn(registry.clone().sign_records(command).boxed());
             }
             if let Some(settings) = self.alerts {
-                tasks.spawn(alerts::run(registry.clone(), settings, self.started).boxed());
+                tasks.spawn(
+                    alerts::run(registry.clone(), settings, self.first_alert_event_id).boxed(),
+                );
             }
-            if let Some(collector) = self.traces {
+            if let Some(collector) = self.trace_collector_url {
                 tasks.spawn(traces::run(registry.clone(), collector).boxed());
             }
 

@@ -23,7 +23,7 @@ use std::{
 };
 
 use axolotl_registry_core::kernel::failover::Revision;
-use axolotl_service::http_client::{self, ClientIdentity, ServerFault, Trust};
+use axolotl_service::http_client::{self, ClientIdentity, ServerTlsFault, TlsTrust};
 use reqwest::{StatusCode, redirect};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -44,7 +44,7 @@ pub struct EtcdSettings {
     /// Endpoints and prefix.
     pub address: EtcdAddress,
     /// The CAs of etcd's certificates.
-    pub trust: Trust,
+    pub trusted_cas: TlsTrust,
     /// The client certificate.
     pub identity: Option<ClientIdentity>,
 }
@@ -80,7 +80,7 @@ pub type LeaseId = i64;
 
 /// An operation in a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Op {
+pub(crate) enum EtcdOperation {
     Put {
         key: String,
         value: Vec<u8>,
@@ -102,7 +102,7 @@ pub(crate) enum Op {
     },
 }
 
-impl Op {
+impl EtcdOperation {
     pub(crate) fn put(key: impl Into<String>, value: Vec<u8>) -> Self {
         Self::Put {
             key: key.into(),
@@ -139,7 +139,7 @@ impl Op {
 
 /// A condition of a transaction. A missing key has revision 0.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Compare {
+pub(crate) enum EtcdCondition {
     CreatedAt(&'static str, Revision),
     ModifiedAt(&'static str, Revision),
     LeasedBy(&'static str, LeaseId),
@@ -148,10 +148,10 @@ pub(crate) enum Compare {
 /// An etcd transaction. It runs `success` if all conditions in `compare` hold, and otherwise
 /// `failure`.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Transaction {
-    pub(crate) compare: Vec<Compare>,
-    pub(crate) success: Vec<Op>,
-    pub(crate) failure: Vec<Op>,
+pub(crate) struct EtcdTransaction {
+    pub(crate) compare: Vec<EtcdCondition>,
+    pub(crate) success: Vec<EtcdOperation>,
+    pub(crate) failure: Vec<EtcdOperation>,
 }
 
 /// A key that was read.
@@ -160,18 +160,18 @@ pub(crate) struct KeyValue {
     /// The name within the directory that was listed; empty for a single key.
     pub(crate) key: String,
     pub(crate) value: Vec<u8>,
-    pub(crate) created: Revision,
-    pub(crate) modified: Revision,
+    pub(crate) create_revision: Revision,
+    pub(crate) mod_revision: Revision,
     pub(crate) lease: LeaseId,
 }
 
 #[derive(Debug)]
 pub(crate) struct TransactionResult {
-    pub(crate) cluster: u64,
+    pub(crate) cluster_id: u64,
     pub(crate) revision: Revision,
     pub(crate) succeeded: bool,
     /// What each operation read.
-    pub(crate) found: Vec<Vec<KeyValue>>,
+    pub(crate) read_results: Vec<Vec<KeyValue>>,
 }
 
 /// A handle of an etcd cluster and a prefix in it. It displays as its URL.
@@ -180,7 +180,7 @@ pub struct Etcd {
     address: Arc<EtcdAddress>,
     http: reqwest::Client,
     /// The index of the endpoint that last answered, which the next call tries first.
-    preferred_endpoint: Arc<AtomicUsize>,
+    preferred_endpoint_index: Arc<AtomicUsize>,
 }
 
 impl fmt::Display for Etcd {
@@ -192,22 +192,26 @@ impl fmt::Display for Etcd {
 impl Etcd {
     /// Returns a client; it connects with the first call.
     pub fn new(settings: &EtcdSettings) -> reqwest::Result<Self> {
-        let http = http_client::identified(settings.trust.clone(), settings.identity.clone())
+        let http = http_client::identified(settings.trusted_cas.clone(), settings.identity.clone())
             .connect_timeout(CALL_TIMEOUT)
             .redirect(redirect::Policy::none())
             .no_proxy();
         Ok(Self {
             address: Arc::new(settings.address.clone()),
             http: http.build()?,
-            preferred_endpoint: Arc::default(),
+            preferred_endpoint_index: Arc::default(),
         })
     }
 
     pub(crate) async fn transact(
         &self,
-        transaction: &Transaction,
+        transaction: &EtcdTransaction,
     ) -> Result<TransactionResult, EtcdError> {
-        let written_bytes: usize = transaction.success.iter().map(Op::value_len).sum();
+        let written_bytes: usize = transaction
+            .success
+            .iter()
+            .map(EtcdOperation::value_len)
+            .sum();
         let write_allowance = TIMEOUT_PER_MIB.mul_f64(written_bytes as f64 / f64::from(1 << 20));
         self.transact_within(transaction, CALL_TIMEOUT + write_allowance)
             .await
@@ -215,7 +219,7 @@ impl Etcd {
 
     async fn transact_within(
         &self,
-        transaction: &Transaction,
+        transaction: &EtcdTransaction,
         timeout: Duration,
     ) -> Result<TransactionResult, EtcdError> {
         let prefix = self.address.prefix();
@@ -227,7 +231,7 @@ impl Etcd {
     /// Reads keys at one revision, linearizably. Also returns the id of the cluster.
     pub(crate) async fn read<const N: usize>(
         &self,
-        reads: [Op; N],
+        reads: [EtcdOperation; N],
     ) -> Result<(u64, [Vec<KeyValue>; N]), EtcdError> {
         self.read_within(reads, CALL_TIMEOUT).await
     }
@@ -235,27 +239,30 @@ impl Etcd {
     /// Works like [`Self::read`], with a timeout that suits megabytes of data.
     pub(crate) async fn read_large<const N: usize>(
         &self,
-        reads: [Op; N],
+        reads: [EtcdOperation; N],
     ) -> Result<(u64, [Vec<KeyValue>; N]), EtcdError> {
         self.read_within(reads, LARGE_READ_TIMEOUT).await
     }
 
     async fn read_within<const N: usize>(
         &self,
-        reads: [Op; N],
+        reads: [EtcdOperation; N],
         timeout: Duration,
     ) -> Result<(u64, [Vec<KeyValue>; N]), EtcdError> {
-        let transaction = Transaction {
+        let transaction = EtcdTransaction {
             success: reads.into(),
-            ..Transaction::default()
+            ..EtcdTransaction::default()
         };
         let result = self.transact_within(&transaction, timeout).await?;
 
-        let found = result.found.try_into().map_err(|_| EtcdError::Refused {
-            endpoint: self.to_string(),
-            message: "its response is incomplete".to_owned(),
-        })?;
-        Ok((result.cluster, found))
+        let found = result
+            .read_results
+            .try_into()
+            .map_err(|_| EtcdError::Refused {
+                endpoint: self.to_string(),
+                message: "its response is incomplete".to_owned(),
+            })?;
+        Ok((result.cluster_id, found))
     }
 
     /// Creates a lease that expires after `ttl` unless it is renewed.
@@ -288,7 +295,7 @@ impl Etcd {
         timeout: Duration,
     ) -> Result<T, EtcdError> {
         let endpoints = self.address.endpoints();
-        let first = self.preferred_endpoint.load(Ordering::Relaxed);
+        let first = self.preferred_endpoint_index.load(Ordering::Relaxed);
 
         let mut faults = Vec::new();
         for index in (first..endpoints.len()).chain(0..first) {
@@ -298,7 +305,8 @@ impl Etcd {
                 .await
             {
                 Ok(response) => {
-                    self.preferred_endpoint.store(index, Ordering::Relaxed);
+                    self.preferred_endpoint_index
+                        .store(index, Ordering::Relaxed);
                     return Ok(response);
                 }
                 Err(fault) => faults.push((endpoint, fault)),
@@ -373,10 +381,10 @@ enum EndpointError {
 
 /// Returns why a request got no response, in terms of the store's settings.
 fn explain(error: &reqwest::Error) -> String {
-    let hint = match ServerFault::behind(error) {
-        Some(ServerFault::OtherCa) => "its certificate is not from a CA in STORE_CA_FILE",
-        Some(ServerFault::Plain) => "it does not use TLS, so STORE_URL must begin with etcd://",
-        Some(ServerFault::RefusesClient) => {
+    let hint = match ServerTlsFault::from_error_chain(error) {
+        Some(ServerTlsFault::OtherCa) => "its certificate is not from a CA in STORE_CA_FILE",
+        Some(ServerTlsFault::Plain) => "it does not use TLS, so STORE_URL must begin with etcd://",
+        Some(ServerTlsFault::RefusesClient) => {
             "it requires a client certificate from its own CA, in STORE_CERT_FILE and STORE_KEY_FILE"
         }
         Some(fault) => return fault.to_string(),

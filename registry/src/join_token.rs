@@ -9,7 +9,7 @@ use axolotl_common::tokens::{SHARED_SECRET_LENGTHS, Token, TokenDerivationKey};
 use zeroize::Zeroizing;
 
 use crate::{
-    authority::{SecretError, read_if_there, write_token},
+    authority::{SecretError, read_if_exists, write_token},
     store::Store,
 };
 
@@ -26,7 +26,7 @@ pub fn import(
 ) -> anyhow::Result<TokenDerivationKey> {
     let mut candidate = None;
     if let Some(path) = shared_file
-        && let Some(text) = read_if_there(path)?.map(Zeroizing::new)
+        && let Some(text) = read_if_exists(path)?.map(Zeroizing::new)
     {
         candidate = Token::from_shared_secret(&text);
         let (min, max) = SHARED_SECRET_LENGTHS.into_inner();
@@ -37,7 +37,7 @@ pub fn import(
         );
     }
     if candidate.is_none() && store.join_token()?.is_none() {
-        let text = read_if_there(own_file)?.map(Zeroizing::new);
+        let text = read_if_exists(own_file)?.map(Zeroizing::new);
         candidate = text.and_then(|text| Token::from_shared_secret(&text));
     }
 

@@ -34,7 +34,7 @@ pub(crate) async fn keep(registry: Registry, runtime: Arc<dyn Runtime>) {
             sleep(RETRY_INTERVAL).await;
         }
     };
-    registry.ending().run_until_cancelled(work).await;
+    registry.shutdown_token().run_until_cancelled(work).await;
 }
 
 /// Blanks the lease, which would otherwise vouch for a copy of the store from before its move to
@@ -47,7 +47,7 @@ pub(crate) async fn void(registry: Registry, runtime: Arc<dyn Runtime>) {
         }
         std::future::pending::<()>().await;
     };
-    registry.ending().run_until_cancelled(work).await;
+    registry.shutdown_token().run_until_cancelled(work).await;
 }
 
 /// Waits until the lease should name another ballot, and writes that ballot.

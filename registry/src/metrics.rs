@@ -14,12 +14,12 @@ use axolotl_common::{
     health::{CONDITION_LABELS, CONDITIONS_METRIC},
     registry_api::{Event, NodeState, NodeStatus, Role, StatusResponse, UpgradePhase},
 };
-use axolotl_metrics::{Catalog, Declaration, HEALING_BUCKETS, declarations};
+use axolotl_metrics::{HEALING_BUCKETS, MetricCatalog, MetricDeclaration, declarations};
 use axolotl_registry_core::features::{
     backups::types::StoredBackup,
     health::conditions::{QuorumMargin, planned_absences},
 };
-use axolotl_service::{refusals::Refusals, tls::Expiry};
+use axolotl_service::{refusals::RefusalRecorder, tls::CertificateExpiry};
 use parking_lot::Mutex;
 use prometheus_client::{
     encoding::{EncodeLabelSet, text},
@@ -66,7 +66,7 @@ struct ZoneLabels {
 
 /// Result of sending an alert.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Delivery {
+pub enum AlertDeliveryResult {
     /// The receiver accepted the alert.
     Sent,
     /// One attempt failed, and the alert will be retried.
@@ -75,7 +75,7 @@ pub enum Delivery {
     Dropped,
 }
 
-impl Delivery {
+impl AlertDeliveryResult {
     const fn code(self) -> &'static str {
         match self {
             Self::Sent => "sent",
@@ -96,7 +96,7 @@ struct PhaseLabel {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct ContentsLabel {
+struct BackupContentsLabel {
     contents: &'static str,
 }
 
@@ -125,16 +125,16 @@ fn state_name(state: NodeState) -> String {
 /// The registry's time series. Their cardinality is bounded, because label values come only from
 /// enums, status codes and approved nodes.
 #[derive(Debug)]
-struct Series {
+struct RegistryTimeSeries {
     events: Family<EventLabels, Counter>,
     nodes_by_state: Family<StateLabel, IntGauge>,
-    responses: Family<StatusLabel, Counter>,
-    refusals: Refusals,
+    http_responses: Family<StatusLabel, Counter>,
+    refusals: RefusalRecorder,
     heartbeats: Counter,
     restarts: Counter,
     runtime_errors: Family<CodeLabel, Counter>,
     runtime_responded: IntGauge,
-    alerts: Family<ResultLabel, Counter>,
+    alert_deliveries: Family<ResultLabel, Counter>,
     replacement_seconds: Histogram,
     recovery_seconds: Histogram,
     warnings: Family<CodeLabel, IntGauge>,
@@ -158,21 +158,21 @@ struct Series {
     upgrade_phase: Family<PhaseLabel, IntGauge>,
     upgraded_nodes: IntGauge,
     maintenance_nodes: Family<KindLabel, IntGauge>,
-    backup_age_seconds: Family<ContentsLabel, IntGauge>,
+    backup_age_seconds: Family<BackupContentsLabel, IntGauge>,
 }
 
-impl Default for Series {
+impl Default for RegistryTimeSeries {
     fn default() -> Self {
         Self {
             events: Family::default(),
             nodes_by_state: Family::default(),
-            responses: Family::default(),
-            refusals: Refusals::default(),
+            http_responses: Family::default(),
+            refusals: RefusalRecorder::default(),
             heartbeats: Counter::default(),
             restarts: Counter::default(),
             runtime_errors: Family::default(),
             runtime_responded: IntGauge::default(),
-            alerts: Family::default(),
+            alert_deliveries: Family::default(),
             replacement_seconds: Histogram::new(HEALING_BUCKETS),
             recovery_seconds: Histogram::new(HEALING_BUCKETS),
             warnings: Family::default(),
@@ -201,8 +201,8 @@ impl Default for Series {
     }
 }
 
-impl Series {
-    fn declare(&self, catalog: &mut Catalog<'_>) {
+impl RegistryTimeSeries {
+    fn declare(&self, catalog: &mut MetricCatalog<'_>) {
         self.refusals.declare(catalog);
         catalog.counter(
             "axolotl_registry_events_total",
@@ -220,7 +220,7 @@ impl Series {
             "axolotl_registry_responses_total",
             &["status"],
             "HTTP responses by status",
-            self.responses.clone(),
+            self.http_responses.clone(),
         );
         catalog.counter(
             "axolotl_registry_heartbeats_total",
@@ -250,7 +250,7 @@ impl Series {
             "axolotl_registry_alerts_total",
             &["result"],
             "Attempts to send alerts to ALERT_WEBHOOK_URL: sent, failed (retried later) or dropped",
-            self.alerts.clone(),
+            self.alert_deliveries.clone(),
         );
         catalog.histogram(
             "axolotl_registry_replacement_seconds",
@@ -395,7 +395,7 @@ impl Series {
             let started = SystemTime::UNIX_EPOCH + Duration::from_millis(backup.started_ms);
             let age = now.duration_since(started).unwrap_or_default().as_secs();
             self.backup_age_seconds
-                .get_or_create(&ContentsLabel { contents })
+                .get_or_create(&BackupContentsLabel { contents })
                 .set(age);
         }
     }
@@ -552,8 +552,8 @@ impl Series {
 /// The registry's metrics. Counters are updated as things happen, and most gauges on each scrape.
 #[derive(Debug)]
 pub struct Metrics {
-    registry: Mutex<Registry>,
-    series: Series,
+    prometheus_registry: Mutex<Registry>,
+    series: RegistryTimeSeries,
     /// Registered only with its first value. Before that, a lag of 0 would suggest a continuous
     /// backup that does not exist.
     backup_lag: OnceLock<IntGauge>,
@@ -569,25 +569,25 @@ impl Metrics {
     /// Returns metrics that are all zero.
     pub fn new() -> Self {
         let mut registry = Registry::default();
-        let series = Series::default();
-        series.declare(&mut Catalog::new(&mut registry));
+        let series = RegistryTimeSeries::default();
+        series.declare(&mut MetricCatalog::new(&mut registry));
         Self {
-            registry: Mutex::new(registry),
+            prometheus_registry: Mutex::new(registry),
             series,
             backup_lag: OnceLock::new(),
         }
     }
 
     /// Adds the expiry time of the TLS certificate that the registry presents to other machines.
-    pub fn add_expiry(&self, expiry: &Expiry) {
-        let mut registry = self.registry.lock();
-        expiry.declare(&mut Catalog::new(&mut registry));
+    pub fn add_expiry(&self, expiry: &CertificateExpiry) {
+        let mut registry = self.prometheus_registry.lock();
+        expiry.declare(&mut MetricCatalog::new(&mut registry));
     }
 
     /// Adds the metrics of a replica.
     pub fn add_replica(&self, replica: &ReplicaMetrics) {
-        let mut registry = self.registry.lock();
-        replica.declare(&mut Catalog::new(&mut registry));
+        let mut registry = self.prometheus_registry.lock();
+        replica.declare(&mut MetricCatalog::new(&mut registry));
     }
 
     /// Counts an event.
@@ -626,13 +626,13 @@ impl Metrics {
     }
 
     /// Counts an answered request.
-    pub fn answered(&self, status: u16) {
+    pub fn count_response(&self, status: u16) {
         let label = StatusLabel { status };
-        self.series.responses.get_or_create(&label).inc();
+        self.series.http_responses.get_or_create(&label).inc();
     }
 
     /// Returns the recorder of refused credentials.
-    pub fn refusals(&self) -> &Refusals {
+    pub fn refusals(&self) -> &RefusalRecorder {
         &self.series.refusals
     }
 
@@ -656,15 +656,15 @@ impl Metrics {
     }
 
     /// Records whether the runtime responded to the last request to list its nodes.
-    pub fn runtime_answers(&self, answers: bool) {
+    pub fn set_runtime_responded(&self, answers: bool) {
         self.series.runtime_responded.set(answers.into());
     }
 
     /// Counts an attempt to send an alert.
-    pub fn alert(&self, delivery: Delivery) {
+    pub fn alert(&self, delivery: AlertDeliveryResult) {
         let result = delivery.code();
         self.series
-            .alerts
+            .alert_deliveries
             .get_or_create(&ResultLabel { result })
             .inc();
     }
@@ -672,13 +672,13 @@ impl Metrics {
     /// Updates the gauges from `status` and `backups`, and returns all metrics in Prometheus' text
     /// format.
     pub fn text(&self, status: &StatusResponse, backups: &[StoredBackup]) -> String {
-        let mut registry = self.registry.lock();
+        let mut registry = self.prometheus_registry.lock();
 
         let now = SystemTime::now();
         self.series.set_from_status(status, now);
         self.series.set_backup_ages(backups, now);
         if let Some(archive) = &status.backup_archive {
-            let declare = || declare_backup_lag(&mut Catalog::new(&mut registry));
+            let declare = || declare_backup_lag(&mut MetricCatalog::new(&mut registry));
             self.backup_lag
                 .get_or_init(declare)
                 .set(archive.lag_seconds);
@@ -690,7 +690,7 @@ impl Metrics {
     }
 }
 
-fn declare_backup_lag(catalog: &mut Catalog<'_>) -> IntGauge {
+fn declare_backup_lag(catalog: &mut MetricCatalog<'_>) -> IntGauge {
     let lag = IntGauge::default();
     catalog.gauge(
         "axolotl_registry_backup_lag_seconds",
@@ -702,11 +702,11 @@ fn declare_backup_lag(catalog: &mut Catalog<'_>) -> IntGauge {
 }
 
 /// Returns the declarations of all metrics of the registry.
-pub fn declared() -> Vec<Declaration> {
+pub fn declared() -> Vec<MetricDeclaration> {
     declarations(|catalog| {
-        Series::default().declare(catalog);
+        RegistryTimeSeries::default().declare(catalog);
         ReplicaMetrics::default().declare(catalog);
-        Expiry::default().declare(catalog);
+        CertificateExpiry::default().declare(catalog);
         declare_backup_lag(catalog);
     })
 }

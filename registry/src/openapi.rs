@@ -25,7 +25,7 @@ use utoipa::{
     ),
     components(schemas(Problem))
 )]
-struct Head;
+struct OpenApiPreamble;
 
 /// Media type of every error.
 const PROBLEM_MEDIA_TYPE: &str = "application/problem+json";
@@ -96,7 +96,7 @@ const COMMON_ERRORS: [(&str, &str, &str, OperationClass); 8] = [
 
 /// A rule that the parser of a type enforces, but that its derived schema does not state.
 #[derive(Clone, Copy, Debug)]
-enum Constraint {
+enum SchemaConstraint {
     Maximum(u64),
     Pattern(&'static str),
     /// The maximum of this field, in each variant that has it.
@@ -105,26 +105,26 @@ enum Constraint {
     SingleKey,
 }
 
-const CONSTRAINTS: [(&str, Constraint); 7] = [
-    ("Height", Constraint::Maximum(MAX_HEIGHT)),
-    ("Epoch", Constraint::Maximum(MAX_HEIGHT)),
-    ("Round", Constraint::Maximum(MAX_ROUND as u64)),
+const CONSTRAINTS: [(&str, SchemaConstraint); 7] = [
+    ("Height", SchemaConstraint::Maximum(MAX_HEIGHT)),
+    ("Epoch", SchemaConstraint::Maximum(MAX_HEIGHT)),
+    ("Round", SchemaConstraint::Maximum(MAX_ROUND as u64)),
     (
         "AccountAddress",
-        Constraint::Pattern("^(0x)?[0-9a-fA-F]{40}$"),
+        SchemaConstraint::Pattern("^(0x)?[0-9a-fA-F]{40}$"),
     ),
     (
         "Wei",
-        Constraint::Pattern("^([0-9]{1,38}|0x[0-9a-fA-F]{1,32})$"),
+        SchemaConstraint::Pattern("^([0-9]{1,38}|0x[0-9a-fA-F]{1,32})$"),
     ),
     (
         "OwnerChange",
-        Constraint::FieldMaximum("seats", u8::MAX as u64),
+        SchemaConstraint::FieldMaximum("seats", u8::MAX as u64),
     ),
-    ("EndorsementRequest", Constraint::SingleKey),
+    ("EndorsementRequest", SchemaConstraint::SingleKey),
 ];
 
-impl Constraint {
+impl SchemaConstraint {
     /// Adds the constraint to a schema, or to each of its variants.
     fn apply(self, schema: &mut RefOr<Schema>) {
         match schema {
@@ -149,7 +149,7 @@ impl Constraint {
 
 /// Returns the head of the document: title, licence, security schemes and shared error responses.
 pub fn head() -> utoipa::openapi::OpenApi {
-    let mut head = Head::openapi();
+    let mut head = OpenApiPreamble::openapi();
     head.info.license = Some(LicenseBuilder::new().name("Apache-2.0").build());
     head.info.contact = None;
 

@@ -16,12 +16,12 @@ use axolotl_registry_core::{
     kernel::nodes::Node,
     plan::PlanAction,
 };
-use axolotl_registry_runtime::retries::Retries;
+use axolotl_registry_runtime::retries::NodeFailureCounts;
 use tokio::{sync::mpsc, time::sleep};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::{
-    runtime::{ReaderSpec, Runtime, RuntimeChange, RuntimeError},
+    runtime::{BlockReaderSpec, Runtime, RuntimeChange, RuntimeError},
     service::{Registry, ServiceError},
 };
 
@@ -40,19 +40,19 @@ const READERS_INTERVAL: Duration = Duration::from_secs(2);
 pub struct Reconciler {
     registry: Registry,
     runtime: Arc<dyn Runtime>,
-    changes: mpsc::Receiver<RuntimeChange>,
-    tick: Duration,
+    runtime_changes: mpsc::Receiver<RuntimeChange>,
+    tick_interval: Duration,
     /// When the runtime last listed its instances. `None` forces a listing in the next pass.
     last_listed_at: Option<Now>,
     /// When the runtime is next asked for nodes with outdated settings.
     next_stale_check_at: Now,
     /// The actions of the previous plan. A plan that repeats them is followed by a pause.
     previous_actions: Vec<PlanAction>,
-    stop_retries: Retries,
+    stop_retries: NodeFailureCounts,
     /// Stops of processes that are hung, or did not exit at the first attempt. They run in the
     /// background, so that they do not delay other actions.
     background_stops: BTreeMap<NodeId, (Instance, StopTask)>,
-    removal_retries: Retries,
+    removal_retries: NodeFailureCounts,
 }
 
 type StopTask = AbortOnDropHandle<Result<(), RuntimeError>>;
@@ -81,21 +81,25 @@ impl Reconciler {
         Ok(Self {
             registry,
             runtime,
-            changes,
-            tick,
+            runtime_changes: changes,
+            tick_interval: tick,
             last_listed_at: None,
             next_stale_check_at: Now::ZERO,
             previous_actions: Vec::new(),
-            stop_retries: Retries::default(),
+            stop_retries: NodeFailureCounts::default(),
             background_stops: BTreeMap::new(),
-            removal_retries: Retries::default(),
+            removal_retries: NodeFailureCounts::default(),
         })
     }
 
     /// Runs until the registry ends. The nodes that it started continue to run.
     pub async fn run(self) {
         // The loops run concurrently, so that a slow call about a volume never delays healing.
-        let volumes = expand_volumes(self.registry.clone(), Arc::clone(&self.runtime), self.tick);
+        let volumes = expand_volumes(
+            self.registry.clone(),
+            Arc::clone(&self.runtime),
+            self.tick_interval,
+        );
         let readers = run_readers(self.registry.clone(), Arc::clone(&self.runtime));
         tokio::select! {
             () = self.reconcile() => {}
@@ -105,7 +109,7 @@ impl Reconciler {
     }
 
     async fn reconcile(mut self) {
-        let ending = self.registry.ending().clone();
+        let ending = self.registry.shutdown_token().clone();
         loop {
             let next_pass_at = match self.run_pass().await {
                 Ok(next_pass_at) => next_pass_at,
@@ -116,14 +120,16 @@ impl Reconciler {
             };
 
             let pause = next_pass_at
-                .map_or(self.tick, |at| at.saturating_sub(self.registry.now()))
-                .min(self.tick)
+                .map_or(self.tick_interval, |at| {
+                    at.saturating_sub(self.registry.now())
+                })
+                .min(self.tick_interval)
                 .min(STALE_CHECK_INTERVAL);
             let handled = tokio::select! {
                 biased;
                 () = ending.cancelled() => return,
-                change = self.changes.recv() => self.handle_change(change).await,
-                () = self.registry.woken() => Ok(()),
+                change = self.runtime_changes.recv() => self.handle_change(change).await,
+                () = self.registry.reconcile_requested() => Ok(()),
                 () = sleep(pause) => Ok(()),
             };
             if handled.is_err() {
@@ -148,7 +154,7 @@ impl Reconciler {
     /// Handles up to [`CHANGES_PER_PASS`] queued changes, so that the next plan considers them.
     async fn handle_queued_changes(&mut self) -> Result<(), ServiceError> {
         for _ in 0..CHANGES_PER_PASS {
-            match self.changes.try_recv() {
+            match self.runtime_changes.try_recv() {
                 Ok(RuntimeChange::Relist) => self.last_listed_at = None,
                 Ok(change) => {
                     self.registry
@@ -199,11 +205,11 @@ impl Reconciler {
             // The old process has exited. Let the background stop finish first, so that it cannot
             // hit the node's next process.
             if let Ok(stopped) = stop_task.await {
-                self.stop_retries.lasting(node, &stopped);
+                self.stop_retries.record_attempt(node, &stopped);
             }
         }
 
-        match self.registry.begin(action).await? {
+        match self.registry.start_action(action).await? {
             Some(RuntimeCommand::Spawn(spec)) => match self.runtime.spawn(&spec).await {
                 Ok(instance) => {
                     self.registry
@@ -281,7 +287,7 @@ impl Reconciler {
         if let Err(error) = &stopped {
             self.count_error(error);
         }
-        if let Some(error) = self.stop_retries.lasting(&instance.node, &stopped) {
+        if let Some(error) = self.stop_retries.record_attempt(&instance.node, &stopped) {
             tracing::warn!(node = %instance.node, %error, "cannot stop {}; will retry", instance.node);
         }
         stopped.is_ok()
@@ -309,7 +315,7 @@ impl Reconciler {
         }
 
         let removed = self.runtime.remove(&label).await;
-        if let Some(error) = self.removal_retries.lasting(&label, &removed) {
+        if let Some(error) = self.removal_retries.record_attempt(&label, &removed) {
             tracing::warn!(node = %label, %error, "cannot remove {label}; will retry");
         }
         match removed {
@@ -378,9 +384,9 @@ impl Reconciler {
     /// Lists the runtime's instances at startup, once per tick, and after changes were missed.
     /// Returns `false` if the runtime does not answer.
     async fn observe_if_due(&mut self) -> Result<bool, ServiceError> {
-        let is_listing_fresh = self
-            .last_listed_at
-            .is_some_and(|listed_at| self.registry.now().saturating_sub(listed_at) < self.tick);
+        let is_listing_fresh = self.last_listed_at.is_some_and(|listed_at| {
+            self.registry.now().saturating_sub(listed_at) < self.tick_interval
+        });
         if is_listing_fresh {
             return Ok(true);
         }
@@ -398,7 +404,7 @@ impl Reconciler {
             Ok(listing) => listing,
             Err(error) => {
                 self.count_error(&error);
-                self.registry.metrics().runtime_answers(false);
+                self.registry.metrics().set_runtime_responded(false);
                 self.last_listed_at = None;
                 let text = format!("the {} runtime: {error}", self.runtime.name());
                 let fault = Notice::new(error.fault.code(), text);
@@ -408,7 +414,7 @@ impl Reconciler {
                 return Ok(false);
             }
         };
-        self.registry.metrics().runtime_answers(true);
+        self.registry.metrics().set_runtime_responded(true);
         self.registry
             .input(move |core, at| core.runtime().set_fault(at, None))
             .await?;
@@ -490,10 +496,10 @@ async fn run_readers(
             if !running.contains(&node) {
                 tracing::info!(%node, "reading the data of {node} for blocks that no running node holds");
             }
-            let spec = ReaderSpec {
+            let spec = BlockReaderSpec {
                 node,
-                token: registry.reader_token(),
-                release: release.clone(),
+                block_offer_token: registry.reader_token(),
+                program_or_image: release.clone(),
             };
             if let Err(error) = runtime.start_reader(&spec).await {
                 tracing::warn!(node = %spec.node, %error, "cannot read the data of {}", spec.node);

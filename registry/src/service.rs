@@ -44,8 +44,8 @@ use axolotl_common::{
     tokens::{TokenDerivationKey, TokenId},
 };
 use axolotl_registry_core::{
-    CallError, ClockReadings, ControlStream, Core, CoreSettings, InputOutcome, Now, SentDirectives,
-    VerifiedCaller,
+    CallError, ClockReadings, ControlStream, CoreSettings, InputOutcome, Now, RegistryCore,
+    SentDirectives, VerifiedCaller,
     instance::{Instance, ListedInstance, RuntimeCommand},
     plan::{Plan, PlanAction},
 };
@@ -54,10 +54,10 @@ use parking_lot::Mutex;
 use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::audit_trail::{AuditedCall, Repetition};
+pub(crate) use self::audit_trail::{AuditRepetitionPolicy, AuditedCall};
 use self::{
     audit_trail::AuditTrail,
-    lanes::{Lane, Lanes},
+    lanes::{InputLane, InputLanes},
     lease_watch::LeaseWatch,
     outside::UnlockedState,
 };
@@ -83,17 +83,17 @@ const MAX_SKIPPED_STEPS: u32 = 3;
 
 /// What the registry needs at its start.
 #[derive(Debug)]
-pub struct Setup {
+pub struct RegistrySetup {
     /// Settings of the core.
-    pub core: CoreSettings,
+    pub core_settings: CoreSettings,
     /// The key from which the secrets of all tokens derive.
     pub token_key: TokenDerivationKey,
-    /// The program that signs for the authority, if the key is not in [`Self::core`].
-    pub signing: Option<SigningCommand>,
+    /// The program that signs for the authority, if the key is not in [`Self::core_settings`].
+    pub signing_command: Option<SigningCommand>,
     /// File into which the join token is written.
     pub join_token_file: PathBuf,
     /// A second file into which the join token is written.
-    pub shared_token_file: Option<PathBuf>,
+    pub shared_join_token_file: Option<PathBuf>,
     /// The token that operators must present.
     pub admin_token: TokenFile,
     /// The token that readers must present. If `None`, anybody may read.
@@ -135,24 +135,24 @@ pub(crate) enum KeyStanding {
 
 /// The state behind the registry's one lock.
 struct LockedState {
-    core: Core,
+    core: RegistryCore,
     store: Store,
     audit_trail: AuditTrail,
     /// The issue time of the last snapshot ticket, in milliseconds since 1970.
-    last_ticket_ms: u64,
+    last_snapshot_ticket_ms: u64,
     lease_watch: Option<LeaseWatch>,
 }
 
-struct Inner {
-    owned: Mutex<LockedState>,
-    outside: UnlockedState,
-    lanes: Lanes,
+struct SharedRegistryState {
+    locked: Mutex<LockedState>,
+    unlocked: UnlockedState,
+    input_lanes: InputLanes,
 }
 
 /// A handle of the registry; clones are cheap and share it. Its calls fail when the core refuses
 /// them, when the store fails, and when the registry is ending.
 #[derive(Clone)]
-pub struct Registry(Arc<Inner>, Lane);
+pub struct Registry(Arc<SharedRegistryState>, InputLane);
 
 /// Milliseconds since 1970.
 pub fn wall_ms() -> u64 {
@@ -165,7 +165,7 @@ impl Registry {
     ///
     /// # Errors
     /// When the store fails.
-    pub fn open(mut store: Store, setup: Setup) -> Result<Self, ServiceError> {
+    pub fn open(mut store: Store, setup: RegistrySetup) -> Result<Self, ServiceError> {
         let outside = UnlockedState::new(&setup);
         let mut stored = store.load()?;
         if !store.is_shared() {
@@ -181,7 +181,12 @@ impl Registry {
         let audit_trail = AuditTrail::new(&stored.audit_trail);
         let last_entry_id = stored.audit_trail.last_key_value().map(|(key, _)| key.id);
 
-        let opened = Core::open(stored, setup.core, StartId::generate(), outside.clocks());
+        let opened = RegistryCore::open(
+            stored,
+            setup.core_settings,
+            StartId::generate(),
+            outside.clocks(),
+        );
         let InputOutcome {
             effects,
             answer: mut core,
@@ -202,56 +207,56 @@ impl Registry {
             core,
             store,
             audit_trail,
-            last_ticket_ms: 0,
+            last_snapshot_ticket_ms: 0,
             lease_watch: None,
         });
-        let inner = Inner {
-            owned,
-            outside,
-            lanes: Lanes::new(),
+        let inner = SharedRegistryState {
+            locked: owned,
+            unlocked: outside,
+            input_lanes: InputLanes::new(),
         };
-        Ok(Self(Arc::new(inner), Lane::Trusted))
+        Ok(Self(Arc::new(inner), InputLane::Trusted))
     }
 
     /// Returns the time since the start.
     pub fn now(&self) -> Now {
-        self.0.outside.started_at.elapsed()
+        self.0.unlocked.started_at.elapsed()
     }
 
     /// Returns when this registry started, in milliseconds since 1970.
     pub fn started_ms(&self) -> u64 {
-        self.0.outside.started_ms
+        self.0.unlocked.started_at_unix_ms
     }
 
     /// Returns the metrics.
     pub fn metrics(&self) -> &Metrics {
-        &self.0.outside.metrics
+        &self.0.unlocked.metrics
     }
 
     /// Returns the key that signs directives and epoch records.
     pub fn authority_key(&self) -> PublicKey {
-        self.0.outside.authority_key
+        self.0.unlocked.authority_key
     }
 
     /// Returns the key from which the secrets of all tokens derive.
     pub fn token_key(&self) -> &TokenDerivationKey {
-        &self.0.outside.token_key
+        &self.0.unlocked.token_key
     }
 
     /// Returns the admin token.
     pub fn admin_token(&self) -> &TokenFile {
-        &self.0.outside.admin_token
+        &self.0.unlocked.admin_token
     }
 
     /// Returns the token that readers must show, if there is one.
     pub fn read_token(&self) -> Option<&TokenFile> {
-        self.0.outside.read_token.as_ref()
+        self.0.unlocked.read_token.as_ref()
     }
 
     /// Records which process is the supervised archiver, while one runs.
     pub fn set_archiver(&self, pid: Option<u32>) {
         self.0
-            .outside
+            .unlocked
             .archiver_pid
             .store(pid.unwrap_or(0), Ordering::Relaxed);
     }
@@ -259,16 +264,16 @@ impl Registry {
     /// Returns whether a process is the supervised archiver. A process in another PID namespace has
     /// the ID 0.
     pub(crate) fn is_archiver(&self, pid: u32) -> bool {
-        pid != 0 && pid == self.0.outside.archiver_pid.load(Ordering::Relaxed)
+        pid != 0 && pid == self.0.unlocked.archiver_pid.load(Ordering::Relaxed)
     }
 
     pub(crate) fn standing_of(&self, key: &PublicKey) -> Option<KeyStanding> {
-        self.0.outside.key_standings.borrow().get(key).copied()
+        self.0.unlocked.key_standings.borrow().get(key).copied()
     }
 
     /// Waits until a key has less than the standing `needed`.
     pub(crate) async fn standing_lost(&self, key: PublicKey, needed: KeyStanding) {
-        let mut standings = self.0.outside.key_standings.subscribe();
+        let mut standings = self.0.unlocked.key_standings.subscribe();
         // Cannot fail: this handle holds the sender.
         let _ = standings
             .wait_for(|all| all.get(&key) < Some(&needed))
@@ -286,54 +291,54 @@ impl Registry {
     }
 
     /// Returns a handle whose inputs queue for the lock in `lane`.
-    fn in_lane(&self, lane: Lane) -> Self {
+    fn in_lane(&self, lane: InputLane) -> Self {
         Self(Arc::clone(&self.0), lane)
     }
 
     /// Returns the handle for views that anybody may ask for.
     pub(crate) fn for_readers(&self) -> Self {
-        self.in_lane(Lane::Readers)
+        self.in_lane(InputLane::Readers)
     }
 
     /// Returns the handle for a node's inputs. Untrusted nodes queue apart from trusted ones.
-    pub(crate) fn of_node(&self, key: &PublicKey) -> Self {
+    pub(crate) fn for_node(&self, key: &PublicKey) -> Self {
         let lane = if self.trusts(key) {
-            Lane::Trusted
+            InputLane::Trusted
         } else {
-            Lane::Strangers
+            InputLane::Strangers
         };
         self.in_lane(lane)
     }
 
     /// Returns a token that is cancelled when the registry ends for any reason.
-    pub fn ending(&self) -> &CancellationToken {
-        &self.0.outside.ending
+    pub fn shutdown_token(&self) -> &CancellationToken {
+        &self.0.unlocked.shutdown
     }
 
     /// Returns why the registry must end, if it must.
-    pub fn fatal(&self) -> Option<&str> {
-        self.0.outside.fatal_error.get().map(String::as_str)
+    pub fn fatal_error(&self) -> Option<&str> {
+        self.0.unlocked.fatal_error.get().map(String::as_str)
     }
 
     /// Resolves when the reconciler should run, after a request or a report.
-    pub async fn woken(&self) {
-        self.0.outside.wake_reconciler.notified().await;
+    pub async fn reconcile_requested(&self) {
+        self.0.unlocked.wake_reconciler.notified().await;
     }
 
     /// Returns a receiver that changes whenever there is a new event.
     pub fn newest_event(&self) -> watch::Receiver<u64> {
-        self.0.outside.newest_event_id.subscribe()
+        self.0.unlocked.newest_event_id.subscribe()
     }
 
     /// Returns a receiver that changes whenever control streams may have something to send.
     pub fn streams_changed(&self) -> watch::Receiver<u64> {
-        self.0.outside.streams_version.subscribe()
+        self.0.unlocked.control_streams_version.subscribe()
     }
 
     /// Returns a number that grows whenever the nodes, their addresses or their states may have
     /// changed.
     pub(crate) fn revision(&self) -> u64 {
-        self.0.outside.nodes_revision.load(Ordering::Relaxed)
+        self.0.unlocked.node_list_revision.load(Ordering::Relaxed)
     }
 
     /// Runs `action` under the lock, and stops the registry if the action fails fatally.
@@ -341,8 +346,8 @@ impl Registry {
         &self,
         action: impl FnOnce(&mut LockedState, &UnlockedState) -> Result<T, ServiceError>,
     ) -> Result<T, ServiceError> {
-        let outside = &self.0.outside;
-        let mut owned = self.0.owned.lock();
+        let outside = &self.0.unlocked;
+        let mut owned = self.0.locked.lock();
         if outside.fatal_error.get().is_some() {
             return Err(ServiceError::Ending);
         }
@@ -359,8 +364,8 @@ impl Registry {
     fn stop_on_fatal_error(&self, error: &ServiceError) {
         tracing::error!(%error, "the registry is stopping: it cannot persist its state");
         // Only the first reason counts.
-        let _ = self.0.outside.fatal_error.set(error.to_string());
-        self.0.outside.ending.cancel();
+        let _ = self.0.unlocked.fatal_error.set(error.to_string());
+        self.0.unlocked.shutdown.cancel();
     }
 
     /// Queues `action` in this handle's lane, and runs it under the lock on the blocking pool.
@@ -374,21 +379,21 @@ impl Registry {
         // Carry the span along, so that a decision is logged under the request that led to it.
         let span = tracing::Span::current();
         let work = move || span.in_scope(|| registry.locked(action));
-        let done = self.0.lanes.run(self.1, work).await;
+        let done = self.0.input_lanes.run(self.1, work).await;
         done.unwrap_or(Err(ServiceError::Ending))
     }
 
     /// Uses the core for something that has no effects, such as a view.
     pub async fn with_core<T: Send + 'static>(
         &self,
-        view: impl FnOnce(&mut Core, ClockReadings) -> T + Send + 'static,
+        view: impl FnOnce(&mut RegistryCore, ClockReadings) -> T + Send + 'static,
     ) -> Result<T, ServiceError> {
         self.run(|owned, outside| Ok(view(&mut owned.core, outside.clocks())))
             .await
     }
 
     /// Passes the core a fact that only `GET /status` shows.
-    pub async fn note(&self, note: impl FnOnce(&mut Core) + Send + 'static) {
+    pub async fn note(&self, note: impl FnOnce(&mut RegistryCore) + Send + 'static) {
         let noted = self.run(move |owned, _| {
             note(&mut owned.core);
             Ok(())
@@ -400,7 +405,7 @@ impl Registry {
     /// Passes the core an input that it always answers.
     pub async fn input<T: Send + 'static>(
         &self,
-        input: impl FnOnce(&mut Core, ClockReadings) -> InputOutcome<T> + Send + 'static,
+        input: impl FnOnce(&mut RegistryCore, ClockReadings) -> InputOutcome<T> + Send + 'static,
     ) -> Result<T, ServiceError> {
         self.run(move |owned, outside| {
             let outcome = input(&mut owned.core, outside.clocks());
@@ -412,7 +417,7 @@ impl Registry {
     /// Passes the core an input that it may refuse. A refused input may have effects, too.
     pub async fn call<T: Send + 'static>(
         &self,
-        input: impl FnOnce(&mut Core, ClockReadings) -> InputOutcome<Result<T, CallError>>
+        input: impl FnOnce(&mut RegistryCore, ClockReadings) -> InputOutcome<Result<T, CallError>>
         + Send
         + 'static,
     ) -> Result<T, ServiceError> {
@@ -451,7 +456,7 @@ impl Registry {
         let process = request.process_id;
         let caller = match token {
             Some(TokenId::Instance(_)) => self.clone(),
-            _ => self.of_node(&key),
+            _ => self.for_node(&key),
         };
         let answer = caller
             .call(move |core, at| core.nodes().register(at, signed, token.as_ref(), &request))
@@ -465,7 +470,7 @@ impl Registry {
         signed: VerifiedCaller,
         request: FrontierRequest,
     ) -> Result<FrontierResponse, ServiceError> {
-        let caller = self.of_node(&signed.key);
+        let caller = self.for_node(&signed.key);
         let answer =
             caller.with_core(move |core, at| core.nodes().frontier(at.now, signed, request));
         let mut response = answer.await?.map_err(CallError::from)?;
@@ -486,8 +491,8 @@ impl Registry {
     ) -> Result<HealthResponse, ServiceError> {
         signed
             .map_or_else(
-                || self.in_lane(Lane::Readers),
-                |caller| self.of_node(&caller.key),
+                || self.in_lane(InputLane::Readers),
+                |caller| self.for_node(&caller.key),
             )
             .call(move |core, at| core.nodes().poll_health(at, signed, &label))
             .await
@@ -501,27 +506,27 @@ impl Registry {
         report: ConsensusFailure,
     ) -> Result<Notice, ServiceError> {
         signed
-            .map_or_else(|| self.clone(), |caller| self.of_node(&caller.key))
+            .map_or_else(|| self.clone(), |caller| self.for_node(&caller.key))
             .call(move |core, at| core.nodes().report_consensus_failure(at, signed, &report))
             .await
     }
 
     /// `POST /disk-full`.
     pub async fn disk_full(&self, signed: VerifiedCaller) -> Result<(), ServiceError> {
-        self.of_node(&signed.key)
+        self.for_node(&signed.key)
             .call(move |core, at| core.nodes().report_full_disk(at, signed))
             .await
     }
 
     /// Returns the directives for a stream since `sent`; `None` when a newer stream replaced it.
-    pub async fn orders(
+    pub async fn poll_directives(
         &self,
         stream: &ControlStream,
         sent: SentDirectives,
     ) -> Result<Option<(Vec<SignedDirective>, SentDirectives)>, ServiceError> {
         let stream = stream.clone();
         let mut orders = self
-            .of_node(stream.key())
+            .for_node(stream.key())
             .input(move |core, at| core.nodes().poll_directives(at, &stream, sent))
             .await?;
         if let Some((directives, _)) = &mut orders {
@@ -534,7 +539,7 @@ impl Registry {
     pub async fn close_control(&self, stream: ControlStream) {
         // An error means that the registry is ending: this state is not needed any more.
         let _ = self
-            .of_node(stream.key())
+            .for_node(stream.key())
             .input(move |core, at| core.nodes().close_control_stream(at, &stream))
             .await;
     }
@@ -568,11 +573,11 @@ impl Registry {
     }
 
     /// Returns the obstacles to the registry's work; empty when there are none.
-    pub async fn unready(&self) -> Result<Vec<Notice>, ServiceError> {
-        if self.ending().is_cancelled() {
+    pub async fn readiness_obstacles(&self) -> Result<Vec<Notice>, ServiceError> {
+        if self.shutdown_token().is_cancelled() {
             return Err(ServiceError::Ending);
         }
-        self.in_lane(Lane::Probes)
+        self.in_lane(InputLane::Probes)
             .run(|owned, outside| Ok(owned.core.views().obstacles(outside.clocks().now)))
             .await
     }
@@ -642,7 +647,10 @@ impl Registry {
     }
 
     /// Starts an action of a plan. Returns the command for the runtime, if there is one.
-    pub async fn begin(&self, action: PlanAction) -> Result<Option<RuntimeCommand>, ServiceError> {
+    pub async fn start_action(
+        &self,
+        action: PlanAction,
+    ) -> Result<Option<RuntimeCommand>, ServiceError> {
         let command = self
             .input(move |core, at| core.reconciler().start_action(at, action))
             .await?;
@@ -657,13 +665,13 @@ impl Registry {
 impl Registry {
     /// Announces state changes that are caused by time alone, until the registry ends.
     pub async fn watch_deadlines(self) {
-        let mut wake_at = self.0.outside.wake_at.subscribe();
+        let mut wake_at = self.0.unlocked.next_core_deadline.subscribe();
         loop {
             let next = *wake_at.borrow_and_update();
             let due = async {
                 match next {
                     Some(deadline) => {
-                        tokio::time::sleep_until((self.0.outside.started_at + deadline).into())
+                        tokio::time::sleep_until((self.0.unlocked.started_at + deadline).into())
                             .await;
                     }
                     None => std::future::pending().await,
@@ -671,7 +679,7 @@ impl Registry {
             };
             tokio::select! {
                 biased;
-                () = self.ending().cancelled() => return,
+                () = self.shutdown_token().cancelled() => return,
                 changed = wake_at.changed() => if changed.is_err() { return },
                 () = due => {
                     // An error is fatal and has been recorded; the loop ends with the registry.
@@ -687,14 +695,14 @@ impl Registry {
         loop {
             tokio::select! {
                 biased;
-                () = self.ending().cancelled() => return,
-                () = self.0.outside.wake_recovery.notified() => {}
+                () = self.shutdown_token().cancelled() => return,
+                () = self.0.unlocked.wake_recovery.notified() => {}
                 () = sleep(RECOVERY_INTERVAL) => {}
             }
 
             // Any input clears the idle flag. Skipping cannot hide a node that falls silent,
             // because `watch_deadlines` turns the silence into an input.
-            let is_idle = self.0.outside.is_recovery_idle.load(Ordering::Relaxed);
+            let is_idle = self.0.unlocked.is_recovery_idle.load(Ordering::Relaxed);
             if is_idle && skipped_steps < MAX_SKIPPED_STEPS {
                 skipped_steps += 1;
                 continue;
@@ -725,7 +733,7 @@ impl Registry {
 
     /// Makes all writes durable. This is the last step of a shutdown.
     pub async fn close(&self) -> Result<(), ServiceError> {
-        self.ending().cancel();
+        self.shutdown_token().cancel();
         self.run(|owned, _| Ok(owned.store.sync()?)).await
     }
 }

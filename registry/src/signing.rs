@@ -18,7 +18,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::ca::Derived;
+use crate::ca::AuthorityDerivedKeys;
 
 /// Longest time that one signature may take: many times what a service in another region needs.
 pub const SIGNING_TIMEOUT: Duration = Duration::from_secs(10);
@@ -94,18 +94,21 @@ pub enum SigningFault {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SigningCommand {
     program: PathBuf,
-    key: PublicKey,
+    authority_key: PublicKey,
 }
 
 impl SigningCommand {
     /// Creates a command for `program`, whose signatures must verify under `key`.
     pub fn new(program: PathBuf, key: PublicKey) -> Self {
-        Self { program, key }
+        Self {
+            program,
+            authority_key: key,
+        }
     }
 
     /// Returns the public half of the key.
     pub fn public(&self) -> PublicKey {
-        self.key
+        self.authority_key
     }
 
     /// Has the program sign a message, and verifies the signature.
@@ -127,10 +130,10 @@ impl SigningCommand {
                 answer,
             });
         };
-        if !self.key.verify(message, &signature) {
+        if !self.authority_key.verify(message, &signature) {
             return Err(SigningFault::OtherKey {
                 program: self.program.clone(),
-                key: self.key,
+                key: self.authority_key,
             });
         }
         Ok(signature)
@@ -177,7 +180,7 @@ impl SigningCommand {
     ///
     /// # Errors
     /// When the program does not sign, or signs the same bytes in different ways.
-    pub async fn derive(&self) -> Result<Derived, SigningFault> {
+    pub async fn derive(&self) -> Result<AuthorityDerivedKeys, SigningFault> {
         let token_signature = self.sign(domain::TOKEN_KEY).await?;
         if self.sign(domain::TOKEN_KEY).await? != token_signature {
             return Err(SigningFault::Unsteady {
@@ -186,7 +189,10 @@ impl SigningCommand {
         }
 
         let ca_signature = self.sign(domain::CA_KEY).await?;
-        Ok(Derived::new(&token_signature.0, &ca_signature.0))
+        Ok(AuthorityDerivedKeys::new(
+            &token_signature.0,
+            &ca_signature.0,
+        ))
     }
 }
 
@@ -202,14 +208,14 @@ async fn read_limited(pipe: Option<impl AsyncRead + Unpin>, max_bytes: u64) -> S
 
 /// Where the authority key is.
 #[derive(Debug)]
-pub enum AuthorityKey {
+pub enum AuthorityKeyLocation {
     /// In this process.
     Here(KeyPair),
     /// Behind the operator's program.
     Outside(SigningCommand),
 }
 
-impl AuthorityKey {
+impl AuthorityKeyLocation {
     /// Returns the public half of the key.
     pub fn public(&self) -> PublicKey {
         match self {
@@ -222,9 +228,9 @@ impl AuthorityKey {
     ///
     /// # Errors
     /// When the operator's program does not sign.
-    pub async fn derive(&self) -> Result<Derived, SigningFault> {
+    pub async fn derive(&self) -> Result<AuthorityDerivedKeys, SigningFault> {
         match self {
-            Self::Here(key) => Ok(Derived::of(key)),
+            Self::Here(key) => Ok(AuthorityDerivedKeys::of(key)),
             Self::Outside(command) => command.derive().await,
         }
     }

@@ -55,8 +55,8 @@ pub mod transfer;
 mod writes;
 
 use self::{
-    backend::{Backend, Batch, Durability, Table},
-    embedded::Embedded,
+    backend::{Backend, Durability, StoreTable, StoreWriteBatch},
+    embedded::EmbeddedBackend,
     migration::FIRST_FORMAT,
     shared::SharedTables,
 };
@@ -102,9 +102,9 @@ pub fn counter_file(store_dir: &Path) -> PathBuf {
 pub struct Store {
     backend: Box<dyn Backend>,
     write_count: u64,
-    revision: u64,
+    backup_revision: u64,
     /// For tests: the value of `write_count` from which on every write fails.
-    fail_at: Option<u64>,
+    fail_from_write_count: Option<u64>,
 }
 
 fn encode<T: Serialize>(value: &T) -> Vec<u8> {
@@ -158,7 +158,7 @@ impl Store {
 
     /// Opens an embedded store of any format.
     pub fn open_any(dir: &Path) -> Result<Self, StoreError> {
-        let embedded = Embedded::open(dir)?;
+        let embedded = EmbeddedBackend::open(dir)?;
         let (found, witnessed) = embedded.write_counts();
         let mut store = Self::with_backend(embedded);
 
@@ -185,8 +185,8 @@ impl Store {
         Self {
             backend: Box::new(backend),
             write_count: 0,
-            revision: 0,
-            fail_at: None,
+            backup_revision: 0,
+            fail_from_write_count: None,
         }
     }
 
@@ -237,7 +237,7 @@ impl Store {
     /// Makes the `n`th write from now fail, and all after it: the store is then in the state that a
     /// kill at that point would leave. For tests.
     pub fn fail_at(&mut self, n: u64) {
-        self.fail_at = Some(self.write_count + n);
+        self.fail_from_write_count = Some(self.write_count + n);
     }
 
     /// Returns the number of writes so far.
@@ -247,7 +247,7 @@ impl Store {
 
     /// Returns the number of writes so far that made earlier backups out of date.
     pub(crate) fn revision(&self) -> u64 {
-        self.revision
+        self.backup_revision
     }
 
     /// Makes a write durable. [`StoreContents::write`] defines its meaning.
@@ -256,13 +256,13 @@ impl Store {
     /// When the store fails or refuses the write.
     pub fn write(&mut self, write: &StoreWrite) -> Result<(), StoreError> {
         let batch = writes::batch_for(write, self)?;
-        self.revision += u64::from(writes::matters_to_restore(write, self));
+        self.backup_revision += u64::from(writes::matters_to_restore(write, self));
         self.commit(batch)
     }
 
-    fn commit(&mut self, batch: Batch) -> Result<(), StoreError> {
+    fn commit(&mut self, batch: StoreWriteBatch) -> Result<(), StoreError> {
         self.write_count += 1;
-        match self.fail_at {
+        match self.fail_from_write_count {
             Some(first_failing) if self.write_count >= first_failing => {
                 Err(StoreError::Injected(self.write_count))
             }
@@ -285,16 +285,16 @@ impl Store {
 
     /// Commits a write that changes nothing, which shows standbys that the store is live.
     pub(crate) fn touch(&mut self) -> Result<(), StoreError> {
-        self.commit(Batch::default())
+        self.commit(StoreWriteBatch::default())
     }
 
     fn get_meta<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, StoreError> {
-        let bytes = self.backend.get(Table::Meta, name.as_bytes())?;
+        let bytes = self.backend.get(StoreTable::Meta, name.as_bytes())?;
         bytes.map(|bytes| decode("meta", &bytes)).transpose()
     }
 
     fn put_meta<T: Serialize>(&mut self, name: &str, value: &T) -> Result<(), StoreError> {
-        let mut batch = Batch::default();
+        let mut batch = StoreWriteBatch::default();
         batch.put_meta(name, value);
         self.commit(batch)
     }
@@ -302,7 +302,7 @@ impl Store {
     /// Returns the values of a table from a key on.
     fn values<T: DeserializeOwned>(
         &self,
-        table: Table,
+        table: StoreTable,
         from: &[u8],
     ) -> impl DoubleEndedIterator<Item = Result<T, StoreError>> {
         let entries = self.backend.range(table, from);
@@ -312,7 +312,7 @@ impl Store {
     /// Returns all values of a table, indexed by `key`.
     fn all<K: Ord, T: DeserializeOwned>(
         &self,
-        table: Table,
+        table: StoreTable,
         key: impl Fn(&T) -> K,
     ) -> Result<BTreeMap<K, T>, StoreError> {
         self.values(table, &[])
@@ -328,15 +328,15 @@ impl Store {
     pub fn load(&self) -> Result<StoreContents, StoreError> {
         Ok(StoreContents {
             authority_key: self.authority()?,
-            registry_starts: self.all(Table::Starts, StoredRegistryStart::start)?,
-            nodes: self.all(Table::Nodes, |node: &NodeRecord| node.label.clone())?,
-            managed_nodes: self.all(Table::Managed, |node: &StoredManagedNode| {
+            registry_starts: self.all(StoreTable::Starts, StoredRegistryStart::start)?,
+            nodes: self.all(StoreTable::Nodes, |node: &NodeRecord| node.label.clone())?,
+            managed_nodes: self.all(StoreTable::Managed, |node: &StoredManagedNode| {
                 node.label.clone()
             })?,
             genesis: self.genesis()?,
             foreign_genesis_hash: self.get_meta("foreign_genesis")?,
             epoch_records: self
-                .all(Table::Records, records::StoredRecord::number)?
+                .all(StoreTable::Records, records::StoredRecord::number)?
                 .into_iter()
                 .map(|(number, stored)| (number, stored.into_record()))
                 .collect(),
@@ -345,13 +345,16 @@ impl Store {
             highest_node_number: self.get_meta("highest_number")?.unwrap_or_default(),
             is_shut_down: self.get_meta("shutdown")?.unwrap_or_default(),
             ballot_state: self.get_meta(BALLOT_STATE_KEY)?.unwrap_or_default(),
-            seal_statements: self.all(Table::Statements, |signed: &SignedSealStatement| {
+            seal_statements: self.all(StoreTable::Statements, |signed: &SignedSealStatement| {
                 signed.statement.author
             })?,
             join_token: self.join_token()?,
-            validator_tokens: self.all(Table::Tokens, |token: &ValidatorToken| token.id.clone())?,
-            removed_nodes_kept_data: self.all(Table::Kept, |data: &KeptData| data.node.clone())?,
-            equivocations: self.all(Table::Equivocations, |found: &Equivocation| {
+            validator_tokens: self.all(StoreTable::Tokens, |token: &ValidatorToken| {
+                token.id.clone()
+            })?,
+            removed_nodes_kept_data: self
+                .all(StoreTable::Kept, |data: &KeptData| data.node.clone())?,
+            equivocations: self.all(StoreTable::Equivocations, |found: &Equivocation| {
                 *found.evidence.validator()
             })?,
             last_unheard_validator_replacement: self.get_meta("swap")?,
@@ -371,12 +374,15 @@ impl Store {
 
     fn epoch_ends(&self) -> Result<BTreeMap<Epoch, EpochEnd>, StoreError> {
         let mut ends = BTreeMap::new();
-        for entry in self.backend.range(Table::Meta, EPOCH_END_PREFIX.as_bytes()) {
+        for entry in self
+            .backend
+            .range(StoreTable::Meta, EPOCH_END_PREFIX.as_bytes())
+        {
             let (key, value) = entry?;
             if !key.starts_with(EPOCH_END_PREFIX.as_bytes()) {
                 break;
             }
-            let end: EpochEnd = decode(Table::Meta.name(), &value)?;
+            let end: EpochEnd = decode(StoreTable::Meta.name(), &value)?;
             ends.insert(end.certificate.epoch, end);
         }
         Ok(ends)
@@ -430,7 +436,7 @@ impl Store {
     /// Sets the join token to an imported token, whose secret is stored because it cannot be
     /// derived.
     pub(crate) fn import_join_token(&mut self, token: &Token) -> Result<(), StoreError> {
-        let mut batch = Batch::default();
+        let mut batch = StoreWriteBatch::default();
         batch.put_meta("join_token", &token.id().to_string());
         batch.put_meta(IMPORTED_TOKEN_KEY, &*token.reveal());
         self.commit(batch)
@@ -480,7 +486,7 @@ impl Store {
             witness.suspend_recovery(&self.get_meta(BALLOT_STATE_KEY)?.unwrap_or_default());
         let batch = suspension.map(|write| writes::batch_for(&write, self));
         let mut batch = batch.transpose()?.unwrap_or_default();
-        batch.remove(Table::Meta, LEASE);
+        batch.remove(StoreTable::Meta, LEASE);
         self.commit(batch)
     }
 
@@ -491,11 +497,11 @@ impl Store {
     /// # Errors
     /// When the store fails.
     pub fn put_event(&mut self, event: &Event) -> Result<(), StoreError> {
-        let mut batch = Batch::default();
-        let surplus = (self.backend.len(Table::Events) + 1).saturating_sub(MAX_EVENTS);
+        let mut batch = StoreWriteBatch::default();
+        let surplus = (self.backend.len(StoreTable::Events) + 1).saturating_sub(MAX_EVENTS);
         let is_leader = |event: &Event| event.kind == EventKind::Leader;
         let oldest_leader_change = if surplus == 1 && is_leader(event) {
-            self.values::<Event>(Table::Events, &[])
+            self.values::<Event>(StoreTable::Events, &[])
                 .flatten()
                 .find(is_leader)
         } else {
@@ -503,15 +509,15 @@ impl Store {
         };
 
         match oldest_leader_change {
-            Some(earlier) => batch.remove(Table::Events, earlier.id.to_be_bytes()),
+            Some(earlier) => batch.remove(StoreTable::Events, earlier.id.to_be_bytes()),
             None => {
-                for oldest in self.backend.range(Table::Events, &[]).take(surplus) {
-                    batch.remove(Table::Events, oldest?.0);
+                for oldest in self.backend.range(StoreTable::Events, &[]).take(surplus) {
+                    batch.remove(StoreTable::Events, oldest?.0);
                 }
             }
         }
 
-        batch.put(Table::Events, event.id.to_be_bytes(), event);
+        batch.put(StoreTable::Events, event.id.to_be_bytes(), event);
         self.backend.apply(batch, Durability::Soon)
     }
 
@@ -521,7 +527,7 @@ impl Store {
     /// When the store fails.
     pub fn events_after(&self, id: u64, limit: usize) -> Result<Vec<Event>, StoreError> {
         let from = id.saturating_add(1).to_be_bytes();
-        self.values(Table::Events, &from).take(limit).collect()
+        self.values(StoreTable::Events, &from).take(limit).collect()
     }
 
     /// Returns the newest events about decisions and changes of the validators, newest first.
@@ -547,7 +553,7 @@ impl Store {
         limit: usize,
         wanted: impl Fn(EventKind) -> bool,
     ) -> Result<Vec<Event>, StoreError> {
-        self.values::<Event>(Table::Events, &[])
+        self.values::<Event>(StoreTable::Events, &[])
             .rev()
             .filter(|event| event.as_ref().map_or(true, |event| wanted(event.kind)))
             .take(limit)

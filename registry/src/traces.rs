@@ -17,8 +17,8 @@ use axolotl_common::{
     Hash, NodeId,
     registry_api::{Event, Role, StatusResponse},
 };
-use axolotl_metrics::spans::{Span, Spans, Stage};
-use axolotl_service::traces::Exporter;
+use axolotl_metrics::spans::{SpanCollector, TraceSpan, TraceStage};
+use axolotl_service::traces::SpanExporter;
 use reqwest::Url;
 use tokio::sync::watch;
 
@@ -43,7 +43,7 @@ const SIGNED: &str = "epoch_signed";
 /// by the number of nodes on record.
 #[derive(Debug, Default)]
 struct JoinTracker {
-    genesis: Option<Hash>,
+    genesis_hash: Option<Hash>,
     validators: BTreeSet<NodeId>,
     /// For each failed validator, the time and ID of the event that reported the failure.
     failed_validators: BTreeMap<NodeId, (SystemTime, u64)>,
@@ -58,14 +58,14 @@ impl JoinTracker {
             .values()
             .filter(|node| node.role == Role::Validator);
         Self {
-            genesis: status.genesis_hash,
+            genesis_hash: status.genesis_hash,
             validators: validators.map(|node| node.id.clone()).collect(),
             ..Self::default()
         }
     }
 
     /// Processes an event, and returns the spans that end with it.
-    fn follow(&mut self, event: &Event) -> Vec<Span> {
+    fn follow(&mut self, event: &Event) -> Vec<TraceSpan> {
         let Ok(at) = humantime::parse_rfc3339(&event.time) else {
             return Vec::new();
         };
@@ -100,7 +100,8 @@ impl JoinTracker {
             }
             SPAWNED => {
                 let added = self.node_added_at.get(node);
-                let span = added.and_then(|added| self.span(node, Stage::Runtime, (*added, at)));
+                let span =
+                    added.and_then(|added| self.span(node, TraceStage::Runtime, (*added, at)));
                 return span.into_iter().collect();
             }
             _ => {}
@@ -109,7 +110,7 @@ impl JoinTracker {
     }
 
     /// Records the new validator set, and returns the spans of the nodes that got a seat.
-    fn on_new_epoch(&mut self, at: SystemTime, event: &Event) -> Vec<Span> {
+    fn on_new_epoch(&mut self, at: SystemTime, event: &Event) -> Vec<TraceSpan> {
         let data = event.data.clone().unwrap_or_default();
         let Ok(validators) = serde_json::from_value(data["validators"].clone()) else {
             return Vec::new();
@@ -118,7 +119,7 @@ impl JoinTracker {
         let signed = self.epoch_signed_at.take();
         if let Ok(genesis) = serde_json::from_value(data["genesis"].clone()) {
             // The first validators replace nobody.
-            self.genesis = Some(genesis);
+            self.genesis_hash = Some(genesis);
             self.node_added_at.clear();
             return Vec::new();
         }
@@ -134,14 +135,15 @@ impl JoinTracker {
         for node in self.validators.difference(&previous_validators) {
             let added = self.node_added_at.remove(node);
             let since = first_failure.map(|(at, _)| at).or(added).unwrap_or(at);
-            if let Some(mut join) = self.span(node, Stage::Join, (since, at)) {
+            if let Some(mut join) = self.span(node, TraceStage::Join, (since, at)) {
                 let replaced = ("axolotl.replaces", departed.join(", "));
                 let failure = first_failure.map(|(_, event)| ("axolotl.event", event.to_string()));
                 join.attributes
                     .extend([replaced].into_iter().chain(failure));
                 spans.push(join);
             }
-            spans.extend(signed.and_then(|signed| self.span(node, Stage::Epoch, (signed, at))));
+            spans
+                .extend(signed.and_then(|signed| self.span(node, TraceStage::Epoch, (signed, at))));
         }
         spans
     }
@@ -150,11 +152,11 @@ impl JoinTracker {
     fn span(
         &self,
         node: &NodeId,
-        stage: Stage,
+        stage: TraceStage,
         (start, end): (SystemTime, SystemTime),
-    ) -> Option<Span> {
-        Some(Span {
-            trace: node.join_trace(&self.genesis?).0,
+    ) -> Option<TraceSpan> {
+        Some(TraceSpan {
+            trace_hash: node.join_trace(&self.genesis_hash?).0,
             stage,
             start,
             end,
@@ -165,18 +167,18 @@ impl JoinTracker {
 
 /// Sends traces to this collector until the registry ends.
 pub(crate) async fn run(registry: Registry, collector: Url) {
-    let spans = Spans::new(1.0);
+    let spans = SpanCollector::new(1.0);
     let (_label, label) = watch::channel("registry");
-    let exporter = match Exporter::new(&collector, spans.clone(), "axolotl-registry", label) {
+    let exporter = match SpanExporter::new(&collector, spans.clone(), "axolotl-registry", label) {
         Ok(exporter) => exporter,
         Err(error) => {
             tracing::error!(%error, "tracing is disabled: cannot create the HTTP client");
-            registry.ending().cancelled().await;
+            registry.shutdown_token().cancelled().await;
             return;
         }
     };
 
-    let ending = registry.ending().clone();
+    let ending = registry.shutdown_token().clone();
     tokio::select! {
         () = ending.cancelled() => {}
         () = exporter.run() => {}
@@ -189,7 +191,7 @@ pub(crate) async fn run(registry: Registry, collector: Url) {
     }
 }
 
-async fn follow(registry: &Registry, spans: &Spans) -> Result<(), ServiceError> {
+async fn follow(registry: &Registry, spans: &SpanCollector) -> Result<(), ServiceError> {
     let mut newest = registry.newest_event();
     let mut last_event_id = *newest.borrow_and_update();
     let mut joins = JoinTracker::begin(&registry.status().await?);

@@ -6,8 +6,8 @@ use axolotl_common::registry_api::Event;
 use axolotl_registry::{
     authority::read_bearer_token,
     http::{
-        operators_router,
-        standby::{self, Forwarder},
+        control_socket_router,
+        standby::{self, StandbyForwarder},
     },
     replica::{Leadership, metrics::ReplicaMetrics},
 };
@@ -56,7 +56,7 @@ async fn admin_events(api: &Calls, last: &str) -> Vec<Event> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tokens_rotate_without_a_restart_and_fail_closed() {
+async fn api_tokens_are_reloaded_without_a_restart_and_an_invalid_token_file_denies_all_tokens() {
     let rotate = async |flag: &str, path: &str| {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("tokens");
@@ -91,7 +91,7 @@ async fn tokens_rotate_without_a_restart_and_fail_closed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_name_the_actor_and_outlast_a_restart() {
+async fn admin_events_name_the_caller_and_survive_a_registry_restart() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("tokens");
     replace(&file, &format!("# Operators\nann {OLD}\nbob {NEW} *\n"));
@@ -160,7 +160,8 @@ async fn events_name_the_actor_and_outlast_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sockets_name_their_user_also_through_a_standby_but_not_the_archiver() {
+async fn control_socket_calls_log_the_unix_user_even_via_a_standby_replica_but_archiver_calls_do_not()
+ {
     let dir = tempfile::tempdir().unwrap();
     let app = App::start(config(dir.path(), &[])).await.unwrap();
     let (api, registry) = (Calls::new(app.address(), dir.path()), app.registry());
@@ -168,20 +169,20 @@ async fn sockets_name_their_user_also_through_a_standby_but_not_the_archiver() {
         .unwrap()
         .unwrap();
     let leadership = watch::Sender::new(Leadership::Other(api.url.parse().unwrap(), 1));
-    let routes = standby::router(Forwarder {
+    let routes = standby::router(StandbyForwarder {
         http: api.http.clone(),
         leadership: leadership.subscribe(),
         halt: watch::channel(None).1,
         metrics: ReplicaMetrics::default(),
         admin_token: tokens.clone(),
         read_token: None,
-        secret: axolotl_registry::replica::secret(registry.token_key()),
+        replica_secret: axolotl_registry::replica::secret(registry.token_key()),
     });
-    let routes = operators_router(&tokens, routes);
+    let routes = control_socket_router(&tokens, routes);
     tokio::spawn(control_socket::serve(
         dir.path().to_owned(),
         routes,
-        registry.ending().clone(),
+        registry.shutdown_token().clone(),
     ));
     let (active, standby) = (
         on_socket(&dir.path().join("data")).await,

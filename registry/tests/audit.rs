@@ -4,7 +4,7 @@ use std::{fs, path::Path};
 
 use axolotl_common::registry_api::Event;
 use axolotl_registry::store::{self, Store};
-use axolotl_registry_server::adopt::{Credentials, adopt, carry_over, with_trails_of};
+use axolotl_registry_server::adopt::{AuthorityProofFiles, adopt, carry_over, merge_audit_trails};
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -78,7 +78,7 @@ fn fields(entries: &[Event], names: &[&str]) -> Vec<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_entry_has_the_parsed_request_the_address_and_the_outcome() {
+async fn an_audit_entry_has_the_parsed_request_the_callers_address_and_the_outcome() {
     let dir = tempfile::tempdir().unwrap();
     let registry = start(dir.path(), &[]).await;
     let api = registry.api();
@@ -116,7 +116,7 @@ async fn an_entry_has_the_parsed_request_the_address_and_the_outcome() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn refused_calls_displace_neither_anothers_entry_nor_an_accepted_one() {
+async fn a_flood_of_refused_calls_evicts_no_audit_entry_of_another_caller_or_of_an_accepted_call() {
     let dir = tempfile::tempdir().unwrap();
     let registry = start(dir.path(), &[]).await;
     let api = registry.api();
@@ -144,7 +144,7 @@ async fn refused_calls_displace_neither_anothers_entry_nor_an_accepted_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_entry_calls_for_a_new_backup_but_fetching_that_does_not_for_ever() {
+async fn an_audit_entry_triggers_a_new_backup_but_fetching_backups_causes_no_endless_loop() {
     let dir = tempfile::tempdir().unwrap();
     let password = dir.path().join("password");
     fs::write(&password, "a password").unwrap();
@@ -176,7 +176,7 @@ async fn an_entry_calls_for_a_new_backup_but_fetching_that_does_not_for_ever() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_trail_outlasts_a_restored_store_and_a_restarted_chain() {
+async fn the_audit_log_survives_a_store_restore_and_a_chain_restart() {
     let [lost, restored, restarted] = [(); 3].map(|()| tempfile::tempdir().unwrap());
     let data = |dir: &tempfile::TempDir| dir.path().join("data");
     let open = async |dir| {
@@ -211,13 +211,13 @@ async fn the_trail_outlasts_a_restored_store_and_a_restarted_chain() {
     );
     registry.stop().await;
 
-    let both = with_trails_of(&first_store, &[open(&restored).await.load().unwrap()]);
+    let both = merge_audit_trails(&first_store, &[open(&restored).await.load().unwrap()]);
     adopt(
         &data(&restarted),
         &key_file(&restarted),
         &genesis,
         &key_file(&lost),
-        Credentials::default(),
+        AuthorityProofFiles::default(),
         None,
     )
     .unwrap();
@@ -233,7 +233,7 @@ async fn the_trail_outlasts_a_restored_store_and_a_restarted_chain() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_barred_key_loses_its_streams_and_its_heartbeat() {
+async fn a_revoked_and_removed_node_has_its_event_streams_closed_and_its_heartbeats_refused() {
     let dir = tempfile::tempdir().unwrap();
     let read_token = dir.path().join("read_token");
     let registry = start(

@@ -9,7 +9,7 @@ use std::{
 
 use crate::support::{TestRegistry, wait_for};
 use axolotl_registry::store::{self, Store};
-use axolotl_settings::Sources;
+use axolotl_settings::SettingSources;
 use axolotl_tools::registry::backup::{self, BackUpArgs};
 use clap::Parser;
 use serde_json::json;
@@ -56,7 +56,11 @@ async fn a_lost_registry_comes_back_from_a_back_up_that_was_made_while_it_ran() 
     // The user that runs a registry calls it by its socket, and needs no token.
     fs::remove_file(&api.admin_token).unwrap();
     wait_for("a back-up", || async {
-        backup::back_up(&args("backup", dir, "data", port), &Sources::default()).await
+        backup::back_up(
+            &args("backup", dir, "data", port),
+            &SettingSources::default(),
+        )
+        .await
     })
     .await;
     let file = fs::read(dir.join("registry.backup")).unwrap();
@@ -108,7 +112,7 @@ async fn a_lost_registry_comes_back_from_a_back_up_that_was_made_while_it_ran() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_admin_token_does_not_choose_the_password_of_the_authority_key() {
+async fn an_admin_api_caller_cannot_choose_the_password_that_encrypts_the_authority_key_backup() {
     let home = tempfile::tempdir().unwrap();
     let dir = home.path();
     let password = dir.join("password");
@@ -148,13 +152,21 @@ async fn a_stopped_registry_is_backed_up_from_its_directory() {
     let home = tempfile::tempdir().unwrap();
     let dir = home.path();
     fs::write(dir.join("password"), "a password\n").unwrap();
-    let nothing = backup::back_up(&args("backup", dir, "data", NO_PORT), &Sources::default()).await;
+    let nothing = backup::back_up(
+        &args("backup", dir, "data", NO_PORT),
+        &SettingSources::default(),
+    )
+    .await;
     let nothing = nothing.unwrap_err().to_string();
     assert!(nothing.contains("no registry found"), "{nothing}");
     TestRegistry::start(dir, &[]).await.stop().await;
     // The store is closed a moment after the end.
     wait_for("a back-up", || async {
-        backup::back_up(&args("backup", dir, "data", NO_PORT), &Sources::default()).await
+        backup::back_up(
+            &args("backup", dir, "data", NO_PORT),
+            &SettingSources::default(),
+        )
+        .await
     })
     .await;
     // As root, the directory is that of a service; other users can have only their own.

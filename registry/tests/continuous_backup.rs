@@ -15,7 +15,7 @@ use axolotl_registry_core::{
     types::{node::DepartureKind, rights::SeatApproval},
 };
 use axolotl_registry_server::{
-    adopt::{Credentials, adopt, carry_over},
+    adopt::{AuthorityProofFiles, adopt, carry_over},
     app::App,
     archiver::ArchiverCommand,
 };
@@ -45,7 +45,8 @@ async fn lags(api: &Calls) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn progress_is_shown_and_only_news_changes_the_revision() {
+async fn backup_progress_is_shown_and_the_backup_revision_changes_only_when_registry_data_changes()
+{
     let home = tempfile::tempdir().unwrap();
     let file = home.path().join("ca.pem");
     fs::write(&file, "a CA").unwrap();
@@ -91,7 +92,8 @@ async fn progress_is_shown_and_only_news_changes_the_revision() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn frames_are_relayed_at_once_and_concurrent_tickets_differ() {
+async fn block_stream_frames_are_relayed_at_once_and_concurrent_requests_get_distinct_read_tickets()
+{
     /// Sends its ticket as the only frame of a stream that stays open.
     async fn node(uri: Uri, headers: HeaderMap) -> Body {
         assert_eq!(uri.query(), Some("from=7"));
@@ -125,15 +127,15 @@ async fn frames_are_relayed_at_once_and_concurrent_tickets_differ() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_archiver_is_restarted_and_ends_with_the_registry() {
+async fn a_failed_archiver_process_is_restarted_and_exits_when_the_registry_does() {
     const SCRIPT: &str = r#"cd "$DIR" || exit
         [ -e failed ] || { : > failed; echo no space >&2; exit 3; }
         : > running; read -r line; : > ended"#;
     let home = tempfile::tempdir().unwrap();
     let dir = home.path();
     let mut config = config(dir, &[]);
-    config.rules.backups.is_continuous = true;
-    config.rules.backups.max_lag = Duration::ZERO;
+    config.cluster_rules.backups.is_continuous = true;
+    config.cluster_rules.backups.max_lag = Duration::ZERO;
     config.archiver = Some(ArchiverCommand {
         program: "/bin/sh".into(),
         arguments: vec!["-c".into(), SCRIPT.into()],
@@ -155,7 +157,7 @@ async fn the_archiver_is_restarted_and_ends_with_the_registry() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_decisions_in_a_lost_store_are_carried_over() {
+async fn operator_decisions_in_a_lost_registrys_store_are_carried_over_to_the_rebuilt_store() {
     let (lost, home) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let registry = TestRegistry::start(lost.path(), &[]).await;
     let api = registry.api();
@@ -180,7 +182,15 @@ async fn the_decisions_in_a_lost_store_are_carried_over() {
 
     let data = home.path().join("data");
     let [from, to] = [&lost, &home].map(|dir| dir.path().join("data/authority_key"));
-    adopt(&data, &to, &genesis, &from, Credentials::default(), None).unwrap();
+    adopt(
+        &data,
+        &to,
+        &genesis,
+        &from,
+        AuthorityProofFiles::default(),
+        None,
+    )
+    .unwrap();
     for _ in 0..2 {
         carry_over(&data, &old, true).unwrap();
     }

@@ -61,7 +61,7 @@ async fn a_shared_secret_admits_nodes_until_it_is_rotated() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_missing_token_file_is_written_and_a_foreign_one_is_kept() {
+async fn a_missing_join_token_file_is_written_and_one_with_another_token_is_not_overwritten() {
     let dir = tempfile::tempdir().unwrap();
     let shared = dir.path().join("join/token");
     let file = format!("--join-token-file={}", shared.display());

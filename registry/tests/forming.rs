@@ -8,7 +8,7 @@ use axolotl_common::{genesis::GenesisDocument, registry_api::RegisterResponse};
 const ROUNDS: u64 = 6;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_registry_killed_while_it_forms_forms_one_genesis() {
+async fn a_registry_killed_while_creating_the_genesis_still_creates_exactly_one() {
     let mut formed = Vec::new();
     for round in 0..ROUNDS {
         formed.push(one_round(round).await);

@@ -75,7 +75,7 @@ async fn beat_afresh(api: &Calls, i: u8, seq: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unfinished_and_idle_connections_keep_no_heartbeat_out() {
+async fn unfinished_requests_and_idle_connections_do_not_block_heartbeats() {
     // This process is registry and strangers in one.
     raise_open_files(8_192).unwrap();
     let dir = tempfile::tempdir().unwrap();
@@ -119,7 +119,7 @@ async fn unfinished_and_idle_connections_keep_no_heartbeat_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn large_bodies_that_never_end_make_room_for_answers() {
+async fn large_unfinished_request_bodies_do_not_block_a_nodes_answer_to_the_registry() {
     let dir = tempfile::tempdir().unwrap();
     let registry = TestRegistry::start(dir.path(), &[]).await;
     let api = registry.api();
@@ -168,7 +168,7 @@ async fn large_bodies_that_never_end_make_room_for_answers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unread_answers_stop_the_connection_and_nobody_else() {
+async fn a_client_that_reads_no_responses_stalls_only_its_own_connection() {
     // This process is registry and strangers in one.
     raise_open_files(8_192).unwrap();
     let dir = tempfile::tempdir().unwrap();
@@ -213,7 +213,7 @@ async fn unread_answers_stop_the_connection_and_nobody_else() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reason_that_could_not_be_read_again_is_refused() {
+async fn a_heartbeat_with_too_deeply_nested_json_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let registry = TestRegistry::start(dir.path(), &[]).await;
     let api = registry.api();

@@ -24,7 +24,7 @@ async fn registry() -> (tempfile::TempDir, TestRegistry, Calls) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_heartbeat_near_overflow_is_refused() {
+async fn a_heartbeat_with_a_height_above_the_maximum_is_refused() {
     let (_dir, registry, api) = registry().await;
     api.register_all(4).await;
     for height in [MAX_HEIGHT + 1, u64::MAX] {
@@ -38,7 +38,7 @@ async fn a_heartbeat_near_overflow_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn four_nodes_form_a_genesis_and_are_seen() {
+async fn four_registered_nodes_form_a_genesis_and_are_listed_by_discovery() {
     let (_dir, registry, api) = registry().await;
     api.get("/genesis").await.problem(404);
     // Out of order on purpose; the order of validators is by number, the leader first.
@@ -123,7 +123,7 @@ async fn four_nodes_form_a_genesis_and_are_seen() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn calls_that_are_not_the_nodes_are_refused() {
+async fn node_requests_without_a_valid_token_signature_or_timestamp_are_refused() {
     let (_dir, registry, api) = registry().await;
     let url = format!("{}/register", api.url);
     let body = serde_json::to_vec(&request(1)).unwrap();
@@ -234,7 +234,7 @@ async fn calls_that_are_not_the_nodes_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn malformed_calls_are_problems() {
+async fn malformed_requests_get_problem_details_with_the_matching_http_status() {
     let (_dir, registry, api) = registry().await;
     api.get("/nothing").await.problem(404);
     let delete = api.http.delete(format!("{}/status", api.url));
@@ -328,7 +328,7 @@ async fn malformed_calls_are_problems() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn labels_leaders_and_volumes_are_kept_apart() {
+async fn registration_refuses_a_second_first_leader_and_conflicting_node_names_or_volumes() {
     let dir = tempfile::tempdir().unwrap();
     let registry = TestRegistry::start(dir.path(), &unhealthy_after("3s")).await;
     let api = registry.api();
@@ -391,7 +391,7 @@ async fn labels_leaders_and_volumes_are_kept_apart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flood_of_one_node_does_not_shut_out_others() {
+async fn a_node_that_floods_heartbeats_is_rate_limited_and_other_nodes_are_not() {
     let (_dir, registry, api) = registry().await;
     api.register_all(2).await;
     let mut refused = 0;
@@ -443,7 +443,7 @@ async fn a_node_of_another_chain_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bare_heartbeats_count_only_when_they_are_signed() {
+async fn a_get_of_health_counts_as_a_heartbeat_only_when_signed() {
     for open in [false, true] {
         let dir = tempfile::tempdir().unwrap();
         let word = if open { "open" } else { "token" };
@@ -473,7 +473,7 @@ async fn bare_heartbeats_count_only_when_they_are_signed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn failures_are_taken_from_nodes_and_operators() {
+async fn consensus_failure_reports_are_accepted_from_authenticated_nodes_and_operators() {
     let (_dir, registry, api) = registry().await;
     api.register_all(4).await;
     api.beat(&key(1), &beat(1, 1, 1)).await;
@@ -507,7 +507,7 @@ async fn failures_are_taken_from_nodes_and_operators() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn metrics_are_the_declared_ones_and_name_the_nodes() {
+async fn every_served_metric_is_declared_and_scrape_targets_list_the_nodes() {
     let (_dir, registry, api) = registry().await;
     api.register_all(4).await;
     assert_eq!(api.beat(&key(1), &beat(1, 1, 5)).await.status, 200);

@@ -10,11 +10,11 @@ use axolotl_common::{
 };
 use axolotl_large_genesis::GenesisSummary;
 use axolotl_registry::{authority::write_key, http::MAX_EVENT_STREAMS};
-use axolotl_registry_server::adopt::Credentials;
+use axolotl_registry_server::adopt::AuthorityProofFiles;
 use axolotl_registry_server::adopt::adopt;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_get_the_accounts_from_a_file() {
+async fn a_genesis_with_40000_accounts_is_served_unchanged_to_joining_nodes() {
     let dir = tempfile::tempdir().unwrap();
     let path = |name: &str| dir.path().join(name);
     let authority = KeyPair::from_seed(&[99; 32]);
@@ -47,7 +47,7 @@ async fn nodes_get_the_accounts_from_a_file() {
             &key_file,
             &path("genesis.json"),
             &path("key"),
-            Credentials::default(),
+            AuthorityProofFiles::default(),
             None,
         );
         assert_eq!(adopted.unwrap().hash(), whole.hash());
@@ -60,7 +60,7 @@ async fn nodes_get_the_accounts_from_a_file() {
         &data.join("key"),
         &summary,
         &path("key"),
-        Credentials::default(),
+        AuthorityProofFiles::default(),
         None,
     );
     assert_eq!(adopted.unwrap().hash(), whole.hash());

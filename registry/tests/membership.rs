@@ -268,7 +268,7 @@ async fn a_learner_is_added_once_caught_up_and_the_scale_target_survives_a_resta
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_silent_validator_is_swapped_for_a_standby_and_a_raise_waits() {
+async fn a_silent_validator_is_replaced_by_a_standby_and_a_scale_up_reports_the_failure() {
     let dir = tempfile::tempdir().unwrap();
     let flags = [
         "--scale-interval",
@@ -303,7 +303,7 @@ async fn a_silent_validator_is_swapped_for_a_standby_and_a_raise_waits() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_barred_validator_gets_the_end_of_its_epoch_and_nothing_else() {
+async fn a_banned_validator_cannot_register_and_gets_only_the_last_certificate_of_its_epoch() {
     let dir = tempfile::tempdir().unwrap();
     let (registry, mut nodes) = four(dir.path()).await;
     let last_of_its_epoch = nodes.certify(100, &[1, 2, 3]).await;
@@ -386,7 +386,7 @@ async fn a_drained_node_leaves_and_is_stopped() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fork_whose_record_lost_its_block_is_signed_again() {
+async fn a_pending_fork_activation_is_signed_again_after_a_validator_change_supersedes_it() {
     let dir = tempfile::tempdir().unwrap();
     let (registry, mut nodes) = four(dir.path()).await;
     for i in 1..=4 {
@@ -420,7 +420,7 @@ async fn a_fork_whose_record_lost_its_block_is_signed_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_store_that_is_older_than_the_chain_does_nothing() {
+async fn a_registry_whose_database_is_behind_the_chain_warns_and_changes_no_validators() {
     let dir = tempfile::tempdir().unwrap();
     let (registry, mut nodes) = four(dir.path()).await;
     nodes.epoch = Epoch(3);
@@ -442,7 +442,7 @@ async fn a_store_that_is_older_than_the_chain_does_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_whose_votes_do_not_arrive_is_shown_until_they_do() {
+async fn a_validator_is_shown_as_not_voting_until_its_votes_arrive_again() {
     let dir = tempfile::tempdir().unwrap();
     let (registry, mut nodes) = four(dir.path()).await;
     let reports = async |nodes: &mut Nodes, missed: bool| {

@@ -45,7 +45,7 @@ async fn an_incident_is_still_there_after_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn samples_have_a_range_and_an_unknown_one_is_refused() {
+async fn the_samples_endpoint_accepts_known_time_ranges_and_refuses_an_unknown_range() {
     let dir = tempfile::tempdir().unwrap();
     let registry = TestRegistry::start(dir.path(), &[]).await;
     let api = registry.api();

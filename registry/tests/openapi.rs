@@ -1,7 +1,7 @@
 //! The OpenAPI document that is checked in is the one that is served.
 
 #[test]
-fn the_document_is_checked_in() {
+fn the_checked_in_openapi_document_matches_the_generated_one() {
     let path = "../docs/openapi.json";
     let served = axolotl_registry::openapi::text();
     if std::env::var_os("AXOLOTL_UPDATE_DOCS").is_some() {

@@ -96,7 +96,7 @@ async fn every_file_that_the_page_names_is_there_and_nothing_runs_inline() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_links_of_wallets_lead_to_the_explorer() {
+async fn transaction_block_address_and_token_links_redirect_to_the_explorer() {
     let (_dir, registry, api) = registry().await;
     let client = axolotl_service::http_client::builder().no_proxy();
     let client = client.redirect(Policy::none()).build().unwrap();
@@ -137,7 +137,7 @@ async fn read_until(stream: &mut Response, wanted: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_stream_begins_with_the_state_and_shows_each_change() {
+async fn the_live_stream_starts_with_the_current_status_and_then_sends_each_change() {
     let (_dir, registry, api) = registry().await;
     api.register_all(4).await;
     let live = || api.http.get(format!("{}/live", api.url));
@@ -170,7 +170,7 @@ async fn the_stream_begins_with_the_state_and_shows_each_change() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_page_whose_name_leads_to_the_registry_reads_nothing() {
+async fn browser_requests_with_an_unknown_host_header_are_refused_against_dns_rebinding() {
     let dir = tempfile::tempdir().unwrap();
     let flags = ["--registry-hosts", "registry.example"];
     let registry = TestRegistry::start(dir.path(), &flags).await;

@@ -309,7 +309,7 @@ async fn nodes_outlive_the_registry_and_are_adopted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_registry_killed_at_any_moment_leaves_no_orphan_and_no_double() {
+async fn a_registry_killed_at_any_moment_leaves_no_orphaned_or_duplicate_node_process() {
     let machine = Machine::new();
     let data = machine.dir.path().join("data");
     let flags = flags(9_800);

@@ -19,20 +19,20 @@ use crate::{
 fn runtime(nodes_dir: &Path, store: &str, binary: PathBuf) -> ProcessRuntime {
     let base = ports::reserve_span().unwrap();
     let options = ProcessOptions {
-        binary,
+        node_binary: binary,
         nodes_dir: nodes_dir.to_owned(),
         store_id: format!("{store}{}", std::process::id()),
-        host: [127, 0, 0, 1].into(),
-        ports: PortBases {
+        listen_ip: [127, 0, 0, 1].into(),
+        port_bases: PortBases {
             p2p: base,
             http: base,
             rpc: base,
         },
         registry_url: format!("http://127.0.0.1:{}", ports::free_port().unwrap()),
-        tokens: TokenDerivationKey::derive(&KeyPair::generate()),
+        token_key: TokenDerivationKey::derive(&KeyPair::generate()),
         limits: ProcessLimits::default(),
         files: Vec::new(),
-        environment: vec![("STATE_HISTORY".to_owned(), "1h".to_owned())],
+        extra_environment: vec![("STATE_HISTORY".to_owned(), "1h".to_owned())],
     };
     ProcessRuntime::new(options, change_queue().0)
 }
@@ -77,7 +77,7 @@ async fn line_in(path: PathBuf) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deleted_release_runs_from_its_copy_and_never_as_an_older_one() {
+async fn nodes_start_from_a_saved_copy_of_a_deleted_binary_and_never_from_an_older_release() {
     // On another file system there is no hard link.
     for opt in [tempfile::tempdir(), tempfile::tempdir_in("/dev/shm")] {
         let (home, opt) = (tempfile::tempdir().unwrap(), opt.unwrap());
@@ -120,7 +120,7 @@ async fn a_deleted_release_runs_from_its_copy_and_never_as_an_older_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_lease_outlives_a_restart_and_is_void_in_a_copy() {
+async fn the_stored_lease_survives_a_restart_but_is_invalid_in_a_copied_directory() {
     let home = tempfile::tempdir().unwrap();
     let (nodes, copy) = (home.path().join("nodes"), home.path().join("copy"));
     let at = |dir: &Path| runtime(dir, "own", program::axolotl());
@@ -145,7 +145,7 @@ async fn the_lease_outlives_a_restart_and_is_void_in_a_copy() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_store_takes_charge_of_a_running_node() {
+async fn a_registry_with_a_new_database_takes_over_a_running_node_process() {
     let nodes = tempfile::tempdir().unwrap();
     let of = |store| runtime(nodes.path(), store, program::axolotl());
     let data = nodes.path().join("node1/data");
@@ -172,7 +172,7 @@ async fn another_store_takes_charge_of_a_running_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_settings_of_an_archive_override_node_env() {
+async fn an_archive_nodes_history_and_sync_settings_override_node_env() {
     let home = tempfile::tempdir().unwrap();
     let program = home.path().join("axolotl");
     install(&program, "$STATE_HISTORY $HISTORY_BLOCKS $SYNC");

@@ -26,7 +26,7 @@ async fn recover(api: &Calls, body: &str) -> Answer {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_operators_request_is_refused_with_the_arithmetic() {
+async fn an_invalid_recovery_request_is_refused_with_its_reason_and_the_validator_counts() {
     let dir = tempfile::tempdir().unwrap();
     let registry = TestRegistry::start(dir.path(), &[]).await;
     let api = registry.api();
@@ -91,7 +91,7 @@ async fn a_lost_quorum_is_shown_with_what_is_missing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refused_registry_does_nothing_and_says_so() {
+async fn a_registry_that_validators_reject_as_outdated_reports_it_and_changes_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let registry = TestRegistry::start(dir.path(), &[]).await;
     let api = registry.api();
@@ -140,7 +140,7 @@ async fn a_refused_registry_does_nothing_and_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn answers_are_bounded() {
+async fn node_answers_with_excessive_counters_or_size_are_refused() {
     let dir = tempfile::tempdir().unwrap();
     let registry = TestRegistry::start(dir.path(), &[]).await;
     let api = registry.api();
@@ -196,7 +196,7 @@ async fn answers_are_bounded() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_has_one_process() {
+async fn a_second_process_with_the_same_node_key_is_refused_while_the_first_is_connected() {
     let dir = tempfile::tempdir().unwrap();
     let registry = TestRegistry::start(dir.path(), &[]).await;
     let api = registry.api();

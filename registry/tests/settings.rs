@@ -43,7 +43,7 @@ fn variables_that_nobody_reads_are_warned_of() {
 }
 
 #[test]
-fn wrong_settings_end_it_with_all_faults_named() {
+fn invalid_settings_make_the_registry_exit_and_name_every_error() {
     let dir = tempfile::tempdir().unwrap();
     let output = serve(dir.path())
         .env("MIN_NODES", "9")
@@ -59,7 +59,7 @@ fn wrong_settings_end_it_with_all_faults_named() {
 }
 
 #[test]
-fn a_log_that_nobody_reads_is_no_reason_to_panic() {
+fn the_registry_does_not_panic_when_its_log_pipe_is_closed() {
     for format in ["text", "json"] {
         let (reader, writer) = std::io::pipe().unwrap();
         drop(reader);

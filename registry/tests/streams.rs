@@ -93,7 +93,7 @@ async fn next_peers(stream: &mut reqwest::Response) -> SignedDirective {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_stream_begins_with_all_starts_of_the_store() {
+async fn every_control_stream_begins_with_the_history_of_registry_starts() {
     let (dir, registry, api) = registry().await;
     api.register_all(3).await;
     let open = |api: &Calls| {
@@ -126,7 +126,7 @@ async fn every_stream_begins_with_all_starts_of_the_store() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn orders_are_signed_and_their_numbers_grow_over_restarts() {
+async fn directives_to_nodes_are_signed_and_their_sequence_numbers_grow_across_restarts() {
     let (dir, registry, api) = registry().await;
     let open = |api: &Calls, i| {
         let call = api.signed_get(&key(i), "/control");
@@ -221,7 +221,7 @@ async fn the_list_of_peers_is_complete_and_comes_with_each_change_of_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_registry_on_an_older_store_is_heard() {
+async fn a_registry_with_an_old_database_numbers_directives_above_the_last_that_a_node_accepted() {
     // Its first start, as after `adopt`, or with a copy of the store from before the newest start.
     let (_dir, registry, api) = registry().await;
     api.register_all(2).await;
@@ -260,7 +260,7 @@ async fn a_registry_on_an_older_store_is_heard() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn silence_is_noticed_at_its_deadline() {
+async fn a_node_without_heartbeats_is_marked_failed_or_unreachable_after_the_timeout() {
     let dir = tempfile::tempdir().unwrap();
     let registry = TestRegistry::start(dir.path(), &unhealthy_after("400ms")).await;
     let api = registry.api();

@@ -4,13 +4,13 @@ use std::{fs, path::Path};
 
 use crate::support::{DEADLINE, TestRegistry};
 use axolotl_common::tokens::ca_hash_in;
-use axolotl_service::http_client::{ServerFault, Trust, trusting};
+use axolotl_service::http_client::{ServerTlsFault, TlsTrust, trusting};
 
 const TLS: [&str; 4] = ["--tls-port", "0", "--tls-bind-addr", "127.0.0.1"];
 
 /// Asks the registry whether it lives, with trust in what a file names.
-async fn ask(registry: &TestRegistry, file: &Path) -> Result<String, ServerFault> {
-    let trust = Trust::from_file(file, ca_hash_in).unwrap();
+async fn ask(registry: &TestRegistry, file: &Path) -> Result<String, ServerTlsFault> {
+    let trust = TlsTrust::from_file(file, ca_hash_in).unwrap();
     let client = trusting(trust)
         .no_proxy()
         .timeout(DEADLINE)
@@ -19,12 +19,14 @@ async fn ask(registry: &TestRegistry, file: &Path) -> Result<String, ServerFault
     let url = format!("https://{}/livez", registry.tls_address.unwrap());
     match client.get(url).send().await {
         Ok(answer) => Ok(answer.text().await.unwrap()),
-        Err(error) => Err(ServerFault::behind(&error).unwrap_or_else(|| panic!("{error:?}"))),
+        Err(error) => {
+            Err(ServerTlsFault::from_error_chain(&error).unwrap_or_else(|| panic!("{error:?}")))
+        }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_registry_is_recognised_by_what_was_copied_from_it() {
+async fn clients_verify_the_registry_by_its_join_token_or_ca_file_also_after_a_restart() {
     let homes = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let [own, other] = homes.each_ref().map(|home| home.path());
     TestRegistry::start(other, &[]).await.stop().await;
@@ -38,7 +40,7 @@ async fn a_registry_is_recognised_by_what_was_copied_from_it() {
     for file in [&token, &ca] {
         assert!(ask(&registry, file).await.is_ok(), "{}", file.display());
     }
-    assert_eq!(ask(&registry, &strange).await, Err(ServerFault::OtherCa));
+    assert_eq!(ask(&registry, &strange).await, Err(ServerTlsFault::OtherCa));
     registry.stop().await;
 
     // Its certificate is another one now, and what was copied still fits.

@@ -5,9 +5,9 @@ use alloy_consensus::TxEip1559;
 use alloy_primitives::{Address, B256, TxKind, U256, hex, utils::Unit};
 use anyhow::Context;
 use axolotl_client::{
-    accounts::{Account, Fees, Signed},
+    accounts::{Eip1559Fees, SignedTransaction, SigningAccount},
     fees,
-    json_rpc::JsonRpc,
+    json_rpc::JsonRpcClient,
 };
 use serde_json::{Value, json};
 
@@ -27,9 +27,9 @@ pub const SOLD_OUT: &[u8] = &hex!(
 #[derive(Debug)]
 pub struct Application {
     /// The client through which transactions are sent.
-    pub rpc: JsonRpc,
+    pub rpc: JsonRpcClient,
     /// The account that signs the transactions.
-    pub account: Account,
+    pub account: SigningAccount,
     chain_id: u64,
 }
 
@@ -38,9 +38,9 @@ impl Application {
     ///
     /// # Errors
     /// When the transfer does not become final.
-    pub async fn funded(rpc: &JsonRpc) -> anyhow::Result<Self> {
-        let funder = Account::dev(0);
-        let account = Account::random();
+    pub async fn funded(rpc: &JsonRpcClient) -> anyhow::Result<Self> {
+        let funder = SigningAccount::dev(0);
+        let account = SigningAccount::random();
         let chain_id = rpc.chain_id().await?;
 
         let nonce = rpc.pending_nonce(funder.address()).await?;
@@ -56,13 +56,20 @@ impl Application {
     }
 
     /// Signs a transaction without value.
-    pub fn sign(&self, nonce: u64, to: TxKind, input: &[u8], gas_limit: u64, fees: Fees) -> Signed {
+    pub fn sign(
+        &self,
+        nonce: u64,
+        to: TxKind,
+        input: &[u8],
+        gas_limit: u64,
+        fees: Eip1559Fees,
+    ) -> SignedTransaction {
         self.account.sign(TxEip1559 {
             chain_id: self.chain_id,
             nonce,
             gas_limit,
-            max_fee_per_gas: fees.max_fee,
-            max_priority_fee_per_gas: fees.tip,
+            max_fee_per_gas: fees.max_fee_per_gas,
+            max_priority_fee_per_gas: fees.max_priority_fee_per_gas,
             to,
             input: input.to_vec().into(),
             ..TxEip1559::default()
@@ -70,7 +77,7 @@ impl Application {
     }
 
     /// Signs a transfer to itself.
-    pub fn transfer(&self, nonce: u64, fees: Fees) -> Signed {
+    pub fn transfer(&self, nonce: u64, fees: Eip1559Fees) -> SignedTransaction {
         self.account.transfer(
             self.chain_id,
             nonce,
@@ -98,7 +105,7 @@ impl Application {
     ///
     /// # Errors
     /// When it is refused, or no receipt comes.
-    pub async fn finalise(&self, signed: &Signed) -> anyhow::Result<Value> {
+    pub async fn finalise(&self, signed: &SignedTransaction) -> anyhow::Result<Value> {
         self.rpc.send_raw(&signed.raw).await?;
         self.receipt(signed.hash).await
     }

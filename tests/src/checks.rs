@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_common::{Epoch, Hash, Height, PublicKey, Round, VoteKind};
 use axolotl_consensus::{LogEntry, LogRecord, message::Vote};
 use axolotl_storage::ConsensusLog;
@@ -27,7 +27,10 @@ const COMPARED_BLOCKS: u64 = 20;
 ///
 /// # Errors
 /// With the first that is missing or elsewhere.
-pub async fn all_present(nodes: &[JsonRpc], acknowledged: &[Acknowledged]) -> anyhow::Result<()> {
+pub async fn all_present(
+    nodes: &[JsonRpcClient],
+    acknowledged: &[Acknowledged],
+) -> anyhow::Result<()> {
     let heights = acknowledged.iter().map(|transfer| transfer.block_number);
     let (Some(lowest), Some(highest)) = (heights.clone().min(), heights.max()) else {
         return Ok(());
@@ -59,7 +62,7 @@ pub async fn all_present(nodes: &[JsonRpc], acknowledged: &[Acknowledged]) -> an
 ///
 /// # Errors
 /// When the node does not answer.
-pub async fn origin(node: &JsonRpc) -> anyhow::Result<u64> {
+pub async fn origin(node: &JsonRpcClient) -> anyhow::Result<u64> {
     let status = node.call("axolotl_status", serde_json::json!([])).await?;
     Ok(status["origin"].as_u64().unwrap_or(0))
 }
@@ -69,7 +72,7 @@ pub async fn origin(node: &JsonRpc) -> anyhow::Result<u64> {
 ///
 /// # Errors
 /// With the first block that differs.
-pub async fn same_chain(nodes: &[JsonRpc]) -> anyhow::Result<u64> {
+pub async fn same_chain(nodes: &[JsonRpcClient]) -> anyhow::Result<u64> {
     let mut lowest = u64::MAX;
     for node in nodes {
         lowest = lowest.min(node.block_number().await?);
@@ -97,7 +100,7 @@ pub async fn same_chain(nodes: &[JsonRpc]) -> anyhow::Result<u64> {
 ///
 /// # Errors
 /// When the deadline passes.
-pub async fn reach(node: &JsonRpc, height: u64) -> anyhow::Result<()> {
+pub async fn reach(node: &JsonRpcClient, height: u64) -> anyhow::Result<()> {
     let what = format!("height {height} at {}", node.url());
     wait::until(&what, CATCH_UP_TIMEOUT, async || {
         let at = node.block_number().await?;
@@ -112,7 +115,7 @@ pub async fn reach(node: &JsonRpc, height: u64) -> anyhow::Result<()> {
 ///
 /// # Errors
 /// When the deadline passes.
-pub async fn reach_back(node: &JsonRpc, height: u64) -> anyhow::Result<()> {
+pub async fn reach_back(node: &JsonRpcClient, height: u64) -> anyhow::Result<()> {
     let what = format!("the blocks from {height} on at {}", node.url());
     // Long runs make so many blocks.
     let deadline = if soak() {
@@ -132,7 +135,7 @@ pub async fn reach_back(node: &JsonRpc, height: u64) -> anyhow::Result<()> {
 ///
 /// # Errors
 /// When the deadline passes.
-pub async fn goes_on(node: &JsonRpc, blocks: u64) -> anyhow::Result<()> {
+pub async fn goes_on(node: &JsonRpcClient, blocks: u64) -> anyhow::Result<()> {
     let height = node.block_number().await?;
     reach(node, height + blocks).await
 }
@@ -243,7 +246,7 @@ fn each_entry(
     for directory in &logs {
         let (log, _) = ConsensusLog::open(directory)?;
         for record in log.all().filter(|record| record.is_ok() || !skips_damage) {
-            visit(directory, LogRecord::decode(&record?.bytes)?.entry)?;
+            visit(directory, LogRecord::decode(&record?.payload)?.entry)?;
         }
     }
     Ok(logs.len())

@@ -12,7 +12,7 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_common::registry_api::{DiscoverResponse, Event, Problem, StatusResponse};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
@@ -228,7 +228,7 @@ impl Cluster {
     ///
     /// # Errors
     /// When the binary is missing, or no node answers.
-    pub async fn start_gateway(&mut self) -> anyhow::Result<JsonRpc> {
+    pub async fn start_gateway(&mut self) -> anyhow::Result<JsonRpcClient> {
         self.start_gateway_at(free_port()?).await
     }
 
@@ -236,7 +236,7 @@ impl Cluster {
     ///
     /// # Errors
     /// When the binary is missing, or no node answers.
-    pub async fn start_gateway_at(&mut self, port: u16) -> anyhow::Result<JsonRpc> {
+    pub async fn start_gateway_at(&mut self, port: u16) -> anyhow::Result<JsonRpcClient> {
         self.start_gateway_with(port, &[]).await
     }
 
@@ -245,7 +245,7 @@ impl Cluster {
     ///
     /// # Errors
     /// When the binary is missing, or no node answers.
-    pub async fn start_gateway_without_signer(&mut self) -> anyhow::Result<JsonRpc> {
+    pub async fn start_gateway_without_signer(&mut self) -> anyhow::Result<JsonRpcClient> {
         self.start_gateway_with(free_port()?, &[("DEV_ACCOUNTS", "never")])
             .await
     }
@@ -259,9 +259,9 @@ impl Cluster {
         &mut self,
         port: u16,
         more: &[(&str, &str)],
-    ) -> anyhow::Result<JsonRpc> {
+    ) -> anyhow::Result<JsonRpcClient> {
         self.spawn_gateway(port, more)?;
-        let client = JsonRpc::new(&format!("http://127.0.0.1:{port}"), CALL)?;
+        let client = JsonRpcClient::new(&format!("http://127.0.0.1:{port}"), CALL)?;
         wait::until("the gateway", START, async || {
             Ok(client.block_number().await?)
         })

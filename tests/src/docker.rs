@@ -11,7 +11,7 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_common::registry_api::{NodeStatus, StatusResponse};
 use tempfile::{NamedTempFile, TempDir};
 use tokio::{process::Command, sync::OnceCell};
@@ -349,8 +349,8 @@ impl DockerCluster {
     ///
     /// # Errors
     /// When the HTTP client cannot be set up.
-    pub fn gateway(&self) -> anyhow::Result<JsonRpc> {
-        JsonRpc::new(
+    pub fn gateway(&self) -> anyhow::Result<JsonRpcClient> {
+        JsonRpcClient::new(
             &format!("http://127.0.0.1:{}", self.ports.rpc + SPAN - 1),
             CALL,
         )
@@ -474,17 +474,17 @@ impl DockerCluster {
     ///
     /// # Errors
     /// When the registry does not know that.
-    pub async fn rpc(&self, label: &str) -> anyhow::Result<JsonRpc> {
+    pub async fn rpc(&self, label: &str) -> anyhow::Result<JsonRpcClient> {
         let url = self.node(label).await?.public_rpc_url;
         let url = url.with_context(|| format!("{label} publishes no JSON-RPC"))?;
-        JsonRpc::new(&url, CALL)
+        JsonRpcClient::new(&url, CALL)
     }
 
     /// Returns JSON-RPC clients of these nodes.
     ///
     /// # Errors
     /// As [`Self::rpc`].
-    pub async fn rpcs(&self, labels: &[&str]) -> anyhow::Result<Vec<JsonRpc>> {
+    pub async fn rpcs(&self, labels: &[&str]) -> anyhow::Result<Vec<JsonRpcClient>> {
         let mut clients = Vec::new();
         for label in labels {
             clients.push(self.rpc(label).await?);

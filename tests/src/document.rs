@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn marks_belong_to_the_block_below() {
+    fn a_test_comment_in_markdown_applies_to_the_code_block_directly_below() {
         let found = steps(
             "# T\n\n## One\n\n<!-- test: a -->\n```bash\nx\ny\n```\n\n<!-- test: b -->\n<!-- test: c -->\n\
              ```json\n{}\n```\n<!-- test: d -->\nwords\n## Two\n```bash\nz\n```\n",

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use alloy_primitives::{Address, B256, U128, U256};
 use anyhow::{Context, ensure};
-use axolotl_client::accounts::{Account, Fees, TRANSFER_GAS};
+use axolotl_client::accounts::{Eip1559Fees, SigningAccount, TRANSFER_GAS};
 use serde_json::{Value, json};
 
 use crate::{cluster::CALL, wait};
@@ -26,7 +26,7 @@ const IN_A_ROW: usize = 20;
 pub struct Ethers {
     http: reqwest::Client,
     url: String,
-    account: Account,
+    account: SigningAccount,
     nonce: Option<(Instant, u64)>,
 }
 
@@ -41,7 +41,7 @@ impl Ethers {
     ///
     /// # Errors
     /// When the HTTP client cannot be set up.
-    pub fn new(url: &str, account: Account) -> anyhow::Result<Self> {
+    pub fn new(url: &str, account: SigningAccount) -> anyhow::Result<Self> {
         let http = axolotl_service::http_client::builder()
             .no_proxy()
             .timeout(CALL)
@@ -114,9 +114,9 @@ impl Ethers {
         ];
         let prices = self.ask(&prices).await?;
         let tip = quantity(&prices[2])?;
-        let fees = Fees {
-            max_fee: 2 * quantity(&prices[0]["baseFeePerGas"])? + tip,
-            tip,
+        let fees = Eip1559Fees {
+            max_fee_per_gas: 2 * quantity(&prices[0]["baseFeePerGas"])? + tip,
+            max_priority_fee_per_gas: tip,
         };
         let chain_id = self.ask(&[("eth_chainId", json!([]))]).await?;
         let chain_id = u64::try_from(quantity(&chain_id[0])?)?;
@@ -158,7 +158,7 @@ impl Ethers {
 /// # Errors
 /// When a transfer is refused, or the script would have to pause for a receipt that the server
 /// could have waited for.
-pub async fn send_in_a_row(url: &str, account: Account) -> anyhow::Result<()> {
+pub async fn send_in_a_row(url: &str, account: SigningAccount) -> anyhow::Result<()> {
     let to = account.address();
     let mut ethers = Ethers::new(url, account)?;
     let started = Instant::now();

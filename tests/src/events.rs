@@ -92,7 +92,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_of_day_is_read() -> anyhow::Result<()> {
+    fn the_time_of_day_is_parsed_from_a_timestamp_and_malformed_timestamps_are_refused()
+    -> anyhow::Result<()> {
         let millis = |time| anyhow::Ok(time_of_day(time)?.as_millis());
         assert_eq!(millis("2026-11-26T00:01:02.5Z")?, 62_500);
         assert_eq!(millis("2026-11-26T23:59:59Z")?, DAY.as_millis() - 1_000);

@@ -4,7 +4,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use anyhow::{Context, ensure};
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_common::{Height, KeyPair, PublicKey, genesis::GenesisDocument};
 use axolotl_storage::DataDir;
 use serde_json::Value;
@@ -42,7 +42,7 @@ pub struct FilledValidator {
     /// The validator's process id.
     pub pid: u32,
     /// A JSON-RPC client of the validator.
-    pub client: JsonRpc,
+    pub client: JsonRpcClient,
 }
 
 /// A filled chain whose validators run.
@@ -212,7 +212,7 @@ impl FilledChain {
     }
 
     /// Returns clients of the validators.
-    pub fn clients(&self) -> Vec<JsonRpc> {
+    pub fn clients(&self) -> Vec<JsonRpcClient> {
         self.validators
             .iter()
             .map(|validator| validator.client.clone())
@@ -269,8 +269,8 @@ async fn fill(cluster: &Cluster, arguments: &[&str]) -> anyhow::Result<Value> {
 ///
 /// # Errors
 /// When the HTTP client cannot be set up.
-pub fn client_of(node: &HandNode) -> anyhow::Result<JsonRpc> {
-    JsonRpc::new(&format!("http://127.0.0.1:{}", node.rpc), CALL)
+pub fn client_of(node: &HandNode) -> anyhow::Result<JsonRpcClient> {
+    JsonRpcClient::new(&format!("http://127.0.0.1:{}", node.rpc), CALL)
 }
 
 /// Returns a node on free ports.

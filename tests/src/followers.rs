@@ -7,8 +7,8 @@ use std::{fmt::Display, path::Path};
 
 use anyhow::{Context, bail, ensure};
 use axolotl_client::{
-    accounts::{Account, DEV_SECRETS},
-    json_rpc::JsonRpc,
+    accounts::{DEV_SECRETS, SigningAccount},
+    json_rpc::JsonRpcClient,
 };
 use axolotl_common::registry_api::Problem;
 use serde_json::{Value, json};
@@ -29,7 +29,7 @@ const CALLS_PER_BATCH: usize = 50;
 pub struct Follower {
     label: String,
     node: HandNode,
-    client: JsonRpc,
+    client: JsonRpcClient,
     http: reqwest::Client,
     pid: Option<u32>,
 }
@@ -56,7 +56,10 @@ impl Follower {
     ///
     /// # Errors
     /// When one does not become ready.
-    pub async fn two_tiers(cluster: &mut Cluster, upstream: &JsonRpc) -> anyhow::Result<[Self; 2]> {
+    pub async fn two_tiers(
+        cluster: &mut Cluster,
+        upstream: &JsonRpcClient,
+    ) -> anyhow::Result<[Self; 2]> {
         let genesis = genesis_hash(upstream).await?;
         let first = Self::new(cluster, "first", &[upstream.url()])?;
         let first = first.with("GENESIS_HASH", &genesis).started(cluster)?;
@@ -147,7 +150,7 @@ impl Follower {
     }
 
     /// Returns a client of its JSON-RPC port.
-    pub fn client(&self) -> &JsonRpc {
+    pub fn client(&self) -> &JsonRpcClient {
         &self.client
     }
 
@@ -232,14 +235,14 @@ impl Follower {
     ///
     /// # Errors
     /// With the first answer that differs.
-    pub async fn answers_like(&self, node: &JsonRpc) -> anyhow::Result<()> {
+    pub async fn answers_like(&self, node: &JsonRpcClient) -> anyhow::Result<()> {
         self.wait_ready().await?;
         let head = node.block_number().await?;
         checks::reach(&self.client, head).await?;
         checks::reach_back(&self.client, 1).await?;
         self.has_blocks_of(node, head).await?;
         let head = format!("{head:#x}");
-        let accounts = (0..DEV_SECRETS.len()).map(|index| Account::dev(index).address());
+        let accounts = (0..DEV_SECRETS.len()).map(|index| SigningAccount::dev(index).address());
         let balances = accounts.clone().map(|account| json!([account, head]));
         self.compare(node, "eth_getBalance", balances).await?;
         let proofs = accounts.map(|account| json!([account, [], head]));
@@ -250,7 +253,7 @@ impl Follower {
     ///
     /// # Errors
     /// With the first answer that differs.
-    pub async fn has_blocks_of(&self, node: &JsonRpc, last: u64) -> anyhow::Result<()> {
+    pub async fn has_blocks_of(&self, node: &JsonRpcClient, last: u64) -> anyhow::Result<()> {
         let heights = (1..=last).map(|height| format!("{height:#x}"));
         let blocks = heights.clone().map(|height| json!([height, true]));
         self.compare(node, "eth_getBlockByNumber", blocks).await?;
@@ -260,7 +263,7 @@ impl Follower {
 
     async fn compare(
         &self,
-        node: &JsonRpc,
+        node: &JsonRpcClient,
         method: &'static str,
         calls: impl Iterator<Item = Value>,
     ) -> anyhow::Result<()> {
@@ -286,7 +289,7 @@ impl Follower {
 ///
 /// # Errors
 /// When the node does not answer.
-pub async fn genesis_hash(node: &JsonRpc) -> anyhow::Result<String> {
+pub async fn genesis_hash(node: &JsonRpcClient) -> anyhow::Result<String> {
     let status = node.call("axolotl_status", json!([])).await?;
     let hash = status["genesis_hash"].as_str().map(str::to_owned);
     hash.with_context(|| format!("no genesis in {status}"))
@@ -299,7 +302,7 @@ pub async fn genesis_hash(node: &JsonRpc) -> anyhow::Result<String> {
 /// When one is ready, or the chain does not grow.
 pub async fn stay_unready(
     followers: &[&Follower],
-    node: &JsonRpc,
+    node: &JsonRpcClient,
     blocks: u64,
 ) -> anyhow::Result<()> {
     let goal = node.block_number().await? + blocks;

@@ -13,8 +13,8 @@ use alloy_consensus::{TxEip1559, TxEip7702};
 use alloy_primitives::{TxKind, U256, keccak256};
 use anyhow::{Context, ensure};
 use axolotl_client::{
-    accounts::{Account, DEV_SECRETS, Signed},
-    json_rpc::{JsonRpc, RpcError},
+    accounts::{DEV_SECRETS, SignedTransaction, SigningAccount},
+    json_rpc::{JsonRpcClient, RpcError},
 };
 use axolotl_common::{
     Member, PublicKey,
@@ -62,7 +62,7 @@ pub struct Rules {
 /// A chain of four processes without a registry.
 pub struct Chain {
     cluster: Cluster,
-    nodes: Vec<JsonRpc>,
+    nodes: Vec<JsonRpcClient>,
     pids: Vec<u32>,
     senders: u64,
 }
@@ -102,7 +102,7 @@ impl Chain {
             ];
             pids.push(cluster.start_hand(hand)?);
             let url = format!("http://127.0.0.1:{}", hand.rpc);
-            nodes.push(JsonRpc::new(&url, CALL)?);
+            nodes.push(JsonRpcClient::new(&url, CALL)?);
         }
         for node in &nodes {
             let what = format!("the first block at {}", node.url());
@@ -133,7 +133,7 @@ impl Chain {
     }
 
     /// Clients of its nodes.
-    pub fn nodes(&self) -> &[JsonRpc] {
+    pub fn nodes(&self) -> &[JsonRpcClient] {
         &self.nodes
     }
 
@@ -148,8 +148,8 @@ impl Chain {
         let transaction = TxEip1559 {
             chain_id: DEV_CHAIN_ID,
             gas_limit: row.gas,
-            max_fee_per_gas: FEES.max_fee,
-            max_priority_fee_per_gas: FEES.tip,
+            max_fee_per_gas: FEES.max_fee_per_gas,
+            max_priority_fee_per_gas: FEES.max_priority_fee_per_gas,
             to: TxKind::Call(row.address()),
             input: row.input.clone().into(),
             ..TxEip1559::default()
@@ -160,8 +160,8 @@ impl Chain {
             sender.sign(TxEip7702 {
                 chain_id: DEV_CHAIN_ID,
                 gas_limit: row.gas,
-                max_fee_per_gas: FEES.max_fee,
-                max_priority_fee_per_gas: FEES.tip,
+                max_fee_per_gas: FEES.max_fee_per_gas,
+                max_priority_fee_per_gas: FEES.max_priority_fee_per_gas,
                 to: row.address(),
                 authorization_list: row.authorizations.clone(),
                 ..TxEip7702::default()
@@ -200,7 +200,7 @@ impl Chain {
 pub struct Hostile {
     /// Its row.
     pub name: &'static str,
-    signed: Signed,
+    signed: SignedTransaction,
 }
 
 /// What became of a hostile transaction.
@@ -220,7 +220,7 @@ impl Hostile {
     ///
     /// # Errors
     /// When a node does not take it.
-    pub async fn send(&self, nodes: &[JsonRpc]) -> anyhow::Result<()> {
+    pub async fn send(&self, nodes: &[JsonRpcClient]) -> anyhow::Result<()> {
         for node in nodes {
             match node.send_raw(&self.signed.raw).await {
                 Ok(()) => {}
@@ -236,7 +236,11 @@ impl Hostile {
     ///
     /// # Errors
     /// When it is neither in time.
-    pub async fn outcome(&self, nodes: &[JsonRpc], deadline: Duration) -> anyhow::Result<Outcome> {
+    pub async fn outcome(
+        &self,
+        nodes: &[JsonRpcClient],
+        deadline: Duration,
+    ) -> anyhow::Result<Outcome> {
         let hash = self.signed.hash;
         wait::until(self.name, deadline, async || {
             let method = "eth_getTransactionReceipt";
@@ -280,10 +284,10 @@ impl Honest {
     ///
     /// # Errors
     /// When no node answers.
-    pub async fn start(nodes: &[JsonRpc], limit: Duration) -> anyhow::Result<Self> {
+    pub async fn start(nodes: &[JsonRpcClient], limit: Duration) -> anyhow::Result<Self> {
         let (stop, stopped) = watch::channel(false);
         let nodes = nodes.to_vec();
-        let nonce = nodes[0].nonce(Account::dev(0).address()).await?;
+        let nonce = nodes[0].nonce(SigningAccount::dev(0).address()).await?;
         let task = tokio::spawn(async move { transfers(&nodes, nonce, &stopped, limit).await });
         Ok(Self { stop, task })
     }
@@ -301,13 +305,13 @@ impl Honest {
 }
 
 async fn transfers(
-    nodes: &[JsonRpc],
+    nodes: &[JsonRpcClient],
     first: u64,
     stopped: &watch::Receiver<bool>,
     limit: Duration,
 ) -> anyhow::Result<Vec<Duration>> {
-    let account = Account::dev(0);
-    let to = Account::dev(DEV_SECRETS.len() - 1).address();
+    let account = SigningAccount::dev(0);
+    let to = SigningAccount::dev(DEV_SECRETS.len() - 1).address();
     let mut nonce = first;
     let mut due = Instant::now();
     let mut waiting = VecDeque::new();
@@ -328,7 +332,7 @@ async fn transfers(
             // In the order of their nonces: none is final before the one ahead of it.
             let receipts = nodes[0].receipts(&hashes).await?;
             for receipt in receipts.into_iter().map_while(|receipt| receipt) {
-                ensure!(receipt.success, "an honest transfer failed");
+                ensure!(receipt.is_success, "an honest transfer failed");
                 let (_, due) = waiting
                     .pop_front()
                     .context("more receipts than asked for")?;
@@ -348,9 +352,9 @@ async fn transfers(
 }
 
 /// One of the accounts that send hostile transactions.
-fn sender(n: u64) -> anyhow::Result<Account> {
+fn sender(n: u64) -> anyhow::Result<SigningAccount> {
     let secret = keccak256(format!("hostile sender {n}"));
-    Account::from_secret(&secret.0).context("no key")
+    SigningAccount::from_secret(&secret.0).context("no key")
 }
 
 async fn make_key(hand: &HandNode, n: usize) -> anyhow::Result<(Member, String)> {

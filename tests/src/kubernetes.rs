@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_common::registry_api::{MembershipResponse, StatusResponse};
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -425,13 +425,18 @@ impl KubernetesCluster {
     ///
     /// # Errors
     /// When the registry does not answer.
-    pub async fn voters(&self) -> anyhow::Result<BTreeMap<String, JsonRpc>> {
+    pub async fn voters(&self) -> anyhow::Result<BTreeMap<String, JsonRpcClient>> {
         let labels = membership::validators(self.membership().await?)?;
         let status = self.status().await?;
         let nodes = status.nodes.values();
         nodes
             .filter(|node| labels.iter().any(|label| label == node.id.as_str()))
-            .map(|node| Ok((node.id.to_string(), JsonRpc::new(&node.rpc_url, CALL)?)))
+            .map(|node| {
+                Ok((
+                    node.id.to_string(),
+                    JsonRpcClient::new(&node.rpc_url, CALL)?,
+                ))
+            })
             .collect()
     }
 
@@ -449,7 +454,7 @@ impl KubernetesCluster {
     async fn reported_validator_pods(&self) -> anyhow::Result<BTreeMap<String, Pod>> {
         let pods = self.pods().await?;
         let voters = self.voters().await?;
-        let pod_of = |(label, client): (String, JsonRpc)| {
+        let pod_of = |(label, client): (String, JsonRpcClient)| {
             let at = |pod: &&Pod| client.url().contains(&format!("//{}:", pod.address));
             let pod = pods.iter().find(at);
             let pod = pod.with_context(|| format!("{label} at {}: {pods:?}", client.url()))?;
@@ -571,7 +576,7 @@ impl KubernetesCluster {
     pub async fn nothing_lost(&self, load: Load) -> anyhow::Result<()> {
         let acknowledged = load.stop().await?;
         println!("{} transfers were acknowledged", acknowledged.len());
-        let clients: Vec<JsonRpc> = self.voters().await?.into_values().collect();
+        let clients: Vec<JsonRpcClient> = self.voters().await?.into_values().collect();
         checks::all_present(&clients, &acknowledged).await?;
         checks::same_chain(&clients).await.map(drop)
     }

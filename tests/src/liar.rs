@@ -15,8 +15,8 @@ use alloy_consensus::TxEip1559;
 use alloy_primitives::{B256, Bytes, TxKind, U256};
 use anyhow::{Context, ensure};
 use axolotl_client::{
-    accounts::{Account, TRANSFER_GAS},
-    json_rpc::JsonRpc,
+    accounts::{SigningAccount, TRANSFER_GAS},
+    json_rpc::JsonRpcClient,
 };
 use axolotl_common::{
     Hash, Height, KeyPair, PublicKey, Round, ValidatorSet, crypto::random_bytes,
@@ -28,8 +28,8 @@ use axolotl_consensus::{
     proposer_order,
 };
 use axolotl_ledger::{
-    Block, BlockAttributes, ChainSpec, Cores, Governance, MemoryState, SkipReason, Transaction, Tx,
-    TxSource, Unlimited, block::successor_of, build_block,
+    Block, BlockAttributes, BlockMembership, ChainSpec, Cores, MemoryState, NoTimeLimit,
+    SenderSkipReason, Transaction, Tx, TxSource, block::successor_of, build_block,
 };
 use axolotl_network::{Network, NetworkConfig, NetworkEvents, PeerStatus};
 use parking_lot::Mutex;
@@ -94,7 +94,7 @@ pub struct Liar {
     state: MemoryState,
     network: Network,
     /// An honest node, asked for its height.
-    node: JsonRpc,
+    node: JsonRpcClient,
     /// Honest nodes.
     peers: Vec<PublicKey>,
     /// Height of the head, for the status exchange.
@@ -110,7 +110,7 @@ impl TxSource for NoTransactions {
         None
     }
 
-    fn skip_sender(&mut self, _: &Tx, _: &SkipReason) {}
+    fn skip_sender(&mut self, _: &Tx, _: &SenderSkipReason) {}
 
     fn interrupted(&mut self, _: &Tx) {}
 }
@@ -124,7 +124,7 @@ impl Liar {
         key: KeyPair,
         document: GenesisDocument,
         peers: BTreeMap<PublicKey, Vec<String>>,
-        node: JsonRpc,
+        node: JsonRpcClient,
     ) -> anyhow::Result<Self> {
         let record = document.first_epoch_record();
         let set = ValidatorSet::new(&document.chain(), &record, document.axolotl().quorum_rule);
@@ -133,29 +133,29 @@ impl Liar {
         let head = Arc::new(AtomicU64::new(0));
         let source = {
             let (head, chain) = (Arc::clone(&head), spec.chain);
-            let genesis = Hash(spec.genesis_hash_block().0);
+            let genesis = Hash(spec.genesis_block_hash().0);
             let epoch = set.epoch();
             move |_: &PublicKey| PeerStatus {
                 chain,
                 height: Height(head.load(Ordering::Relaxed)),
-                oldest: Height(1),
-                head: genesis,
+                oldest_height: Height(1),
+                head_hash: genesis,
                 epoch,
-                sealed: None,
-                unfit: false,
+                sealed_epoch: None,
+                is_unfit: false,
                 version: "liar".to_owned(),
-                highest_vote_of_you: None,
-                seal_of_you: None,
+                receiver_highest_vote: None,
+                receiver_seal: None,
             }
         };
         let config = NetworkConfig {
             key: key.clone(),
             chain: spec.chain,
-            listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
-            advertise: Vec::new(),
-            max_block_bytes: spec.max_block_bytes,
-            book: None,
-            agent: "liar".to_owned(),
+            listen_address: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
+            advertised_addresses: Vec::new(),
+            max_block_bytes: spec.initial_max_block_bytes,
+            peer_book_path: None,
+            agent_version: "liar".to_owned(),
         };
         let mut metrics = prometheus_client::registry::Registry::default();
         let (network, events, task) =
@@ -236,7 +236,8 @@ impl Liar {
                 let answer = self.network.request_blocks(*peer, Height(height), 1);
                 match answer.await {
                     Ok(blocks) if !blocks.is_empty() => {
-                        let block = Block::decode(&blocks[0].block, self.spec.chain.id, &|_| None);
+                        let block =
+                            Block::decode(&blocks[0].encoded_block, self.spec.chain.id, &|_| None);
                         return Ok(block?);
                     }
                     Ok(_) => {}
@@ -283,8 +284,8 @@ impl Liar {
     /// An empty block that is right but for its state root, which is drawn.
     fn draft(&self, parent: &Block) -> anyhow::Result<Block> {
         let attributes = BlockAttributes {
-            timestamp: parent.header.timestamp,
-            builder: self.key.public(),
+            timestamp_secs: parent.header.timestamp,
+            builder_key: self.key.public(),
             requests: Vec::new(),
         };
         let built = build_block(
@@ -292,10 +293,10 @@ impl Liar {
             &parent.header,
             parent.hash(),
             &self.state,
-            Governance::from(&self.set),
+            BlockMembership::from(&self.set),
             attributes,
             &mut NoTransactions,
-            &Unlimited,
+            &NoTimeLimit,
             Cores::ONE,
         )?;
         let mut header = built.block.header.clone();
@@ -305,7 +306,7 @@ impl Liar {
 
     /// A block with a transfer that is right but for its sender.
     fn unlisted(&self, parent: &Block) -> anyhow::Result<Block> {
-        let account = Account::dev(UNLISTED_ACCOUNT);
+        let account = SigningAccount::dev(UNLISTED_ACCOUNT);
         let (chain, to) = (self.spec.chain_id(), account.address());
         let signed = account.transfer(chain, 0, to, U256::from(1), FEES);
         let transfer = Transaction::decode(&signed.raw, self.spec.chain.id)?;
@@ -314,20 +315,21 @@ impl Liar {
 
     /// A block as full of hashing as its gas limit allows.
     fn slow(&self, parent: &Block) -> anyhow::Result<Block> {
-        let count = usize::try_from(self.spec.gas_limit / TRANSACTION_GAS)?;
+        let count = usize::try_from(self.spec.initial_gas_limit / TRANSACTION_GAS)?;
         let accounts = SLOW_ACCOUNTS.len();
         let mut transactions = Vec::with_capacity(count);
         for index in 0..count {
-            let signed = Account::dev(SLOW_ACCOUNTS.start + index % accounts).sign(TxEip1559 {
-                chain_id: self.spec.chain_id(),
-                nonce: (index / accounts) as u64,
-                gas_limit: TRANSACTION_GAS,
-                max_fee_per_gas: FEES.max_fee,
-                max_priority_fee_per_gas: FEES.tip,
-                to: TxKind::Create,
-                input: Bytes::from_static(&HASHES),
-                ..TxEip1559::default()
-            });
+            let signed =
+                SigningAccount::dev(SLOW_ACCOUNTS.start + index % accounts).sign(TxEip1559 {
+                    chain_id: self.spec.chain_id(),
+                    nonce: (index / accounts) as u64,
+                    gas_limit: TRANSACTION_GAS,
+                    max_fee_per_gas: FEES.max_fee_per_gas,
+                    max_priority_fee_per_gas: FEES.max_priority_fee_per_gas,
+                    to: TxKind::Create,
+                    input: Bytes::from_static(&HASHES),
+                    ..TxEip1559::default()
+                });
             let tx = Transaction::decode(&signed.raw, self.spec.chain.id)?;
             transactions.push(Arc::new(tx));
         }

@@ -12,8 +12,8 @@ use std::{
 use alloy_primitives::{B256, U256};
 use anyhow::{Context, bail, ensure};
 use axolotl_client::{
-    accounts::{Account, DEV_SECRETS, Fees, Signed},
-    json_rpc::{JsonRpc, RpcError},
+    accounts::{DEV_SECRETS, Eip1559Fees, SignedTransaction, SigningAccount},
+    json_rpc::{JsonRpcClient, RpcError},
 };
 use parking_lot::Mutex;
 use tokio::{sync::watch, task::JoinSet};
@@ -21,9 +21,9 @@ use tokio::{sync::watch, task::JoinSet};
 use crate::wait;
 
 /// Fees that any block of a test takes.
-pub const FEES: Fees = Fees {
-    max_fee: 50_000_000_000,
-    tip: 1_000_000_000,
+pub const FEES: Eip1559Fees = Eip1559Fees {
+    max_fee_per_gas: 50_000_000_000,
+    max_priority_fee_per_gas: 1_000_000_000,
 };
 /// Without a receipt for this long, a transfer is handed to the next node as well.
 const RESEND_AFTER: Duration = Duration::from_millis(500);
@@ -60,7 +60,7 @@ struct SendFailures {
 }
 
 impl SendFailures {
-    fn note(&self, node: &JsonRpc, attempt: String) {
+    fn note(&self, node: &JsonRpcClient, attempt: String) {
         let mut last_attempt_by_url = self.last_attempt_by_url.lock();
         last_attempt_by_url.insert(node.url().to_owned(), attempt);
     }
@@ -76,7 +76,7 @@ pub struct Load {
     acknowledged: Arc<Mutex<Vec<Acknowledged>>>,
     count: Arc<AtomicUsize>,
     failures: Arc<SendFailures>,
-    nodes: watch::Sender<Vec<JsonRpc>>,
+    nodes: watch::Sender<Vec<JsonRpcClient>>,
     stop: watch::Sender<bool>,
     /// When the current burst ends; `None` if it never does.
     burst_end: watch::Sender<Option<Instant>>,
@@ -89,7 +89,7 @@ impl Load {
     ///
     /// # Errors
     /// When no node answers.
-    pub async fn start(nodes: &[JsonRpc], senders: usize) -> anyhow::Result<Self> {
+    pub async fn start(nodes: &[JsonRpcClient], senders: usize) -> anyhow::Result<Self> {
         let first = nodes.first().context("no node to send to")?;
         let chain_id = first.chain_id().await?;
         let (stop, stopped) = watch::channel(false);
@@ -103,7 +103,7 @@ impl Load {
         let mut tasks = JoinSet::new();
         for index in 0..senders.min(DEV_SECRETS.len()) {
             let sender = Sender {
-                account: Account::dev(index),
+                account: SigningAccount::dev(index),
                 chain_id,
                 nodes: receiver.clone(),
                 burst_end: burst_end.subscribe(),
@@ -132,7 +132,7 @@ impl Load {
     }
 
     /// Redirects further transfers to these nodes.
-    pub fn follow(&self, nodes: Vec<JsonRpc>) {
+    pub fn follow(&self, nodes: Vec<JsonRpcClient>) {
         self.nodes.send_replace(nodes);
     }
 
@@ -177,9 +177,9 @@ impl Load {
 }
 
 struct Sender {
-    account: Account,
+    account: SigningAccount,
     chain_id: u64,
-    nodes: watch::Receiver<Vec<JsonRpc>>,
+    nodes: watch::Receiver<Vec<JsonRpcClient>>,
     burst_end: watch::Receiver<Option<Instant>>,
     rotation_index: usize,
     acknowledged: Arc<Mutex<Vec<Acknowledged>>>,
@@ -191,7 +191,7 @@ impl Sender {
     async fn run(mut self, mut nonce: u64, stop: watch::Receiver<bool>) -> anyhow::Result<()> {
         while !*stop.borrow() {
             self.pace().await;
-            let to = Account::dev((self.rotation_index + 1) % DEV_SECRETS.len()).address();
+            let to = SigningAccount::dev((self.rotation_index + 1) % DEV_SECRETS.len()).address();
             let signed = self
                 .account
                 .transfer(self.chain_id, nonce, to, U256::from(1), FEES);
@@ -214,7 +214,7 @@ impl Sender {
         let _ = tokio::time::timeout(THROTTLED_PAUSE, self.burst_end.wait_for(is_bursting)).await;
     }
 
-    async fn send(&mut self, signed: &Signed) -> anyhow::Result<Acknowledged> {
+    async fn send(&mut self, signed: &SignedTransaction) -> anyhow::Result<Acknowledged> {
         let started_at = Instant::now();
         loop {
             self.rotation_index += 1;
@@ -242,7 +242,7 @@ impl Sender {
             while sent_at.elapsed() < RESEND_AFTER {
                 match node.receipt(signed.hash).await {
                     Ok(Some(receipt)) => {
-                        ensure!(receipt.success, "transfer {} failed", signed.hash);
+                        ensure!(receipt.is_success, "transfer {} failed", signed.hash);
                         return Ok(Acknowledged {
                             hash: signed.hash,
                             block_number: receipt.block_number,
@@ -278,13 +278,13 @@ impl Sender {
 /// # Errors
 /// When it is refused or has no receipt in time.
 pub async fn transact(
-    node: &JsonRpc,
+    node: &JsonRpcClient,
     from: usize,
     deadline: Duration,
 ) -> anyhow::Result<Acknowledged> {
-    let account = Account::dev(from);
+    let account = SigningAccount::dev(from);
     let nonce = node.pending_nonce(account.address()).await?;
-    let to = Account::dev((from + 1) % DEV_SECRETS.len()).address();
+    let to = SigningAccount::dev((from + 1) % DEV_SECRETS.len()).address();
     let chain_id = node.chain_id().await?;
     let signed = account.transfer(chain_id, nonce, to, U256::from(1), FEES);
     node.send_raw(&signed.raw).await?;
@@ -294,7 +294,7 @@ pub async fn transact(
         Duration::from_millis(2),
         async || {
             let receipt = node.receipt(signed.hash).await?.context("no receipt yet")?;
-            ensure!(receipt.success, "the transfer failed");
+            ensure!(receipt.is_success, "the transfer failed");
             Ok(Acknowledged {
                 hash: signed.hash,
                 block_number: receipt.block_number,

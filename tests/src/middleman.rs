@@ -12,7 +12,7 @@ use std::{
 
 use alloy_primitives::Bytes;
 use anyhow::{Context, ensure};
-use axolotl_client::accounts::Account;
+use axolotl_client::accounts::SigningAccount;
 use axolotl_common::{
     Epoch, FinalityProof, Height, KeyPair, PublicKey,
     genesis::{DEV_CHAIN_ID, GenesisDocument},
@@ -79,23 +79,23 @@ impl Middleman {
         let status = move |_: &PublicKey| PeerStatus {
             chain,
             height,
-            oldest: Height(1),
-            head: chain.genesis_hash,
+            oldest_height: Height(1),
+            head_hash: chain.genesis_hash,
             epoch: Epoch(0),
-            sealed: None,
-            unfit: false,
+            sealed_epoch: None,
+            is_unfit: false,
             version: "middleman".to_owned(),
-            highest_vote_of_you: None,
-            seal_of_you: None,
+            receiver_highest_vote: None,
+            receiver_seal: None,
         };
         let config = NetworkConfig {
             key: key.clone(),
             chain,
-            listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
-            advertise: Vec::new(),
+            listen_address: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
+            advertised_addresses: Vec::new(),
             max_block_bytes: usize::try_from(genesis.axolotl().max_block_bytes)?,
-            book: None,
-            agent: "middleman".to_owned(),
+            peer_book_path: None,
+            agent_version: "middleman".to_owned(),
         };
         let mut metrics = prometheus_client::registry::Registry::default();
         let (network, events, task) =
@@ -232,7 +232,7 @@ fn forge_block(sent: &mut SyncBlock, deceit: Deceit) -> anyhow::Result<()> {
         certificate.signatures[0].1.0[7] ^= 1;
         return Ok(());
     }
-    let block = Block::decode(&sent.block, DEV_CHAIN_ID.into(), &|_| None)?;
+    let block = Block::decode(&sent.encoded_block, DEV_CHAIN_ID.into(), &|_| None)?;
     let mut transactions = block.transactions.clone();
     let last = transactions.pop().context("an empty block")?;
     if deceit == Deceit::ForgesSender {
@@ -242,10 +242,10 @@ fn forge_block(sent: &mut SyncBlock, deceit: Deceit) -> anyhow::Result<()> {
             .context("another type")?
             .tx()
             .clone();
-        let signed = Account::random().sign(unsigned);
+        let signed = SigningAccount::random().sign(unsigned);
         transactions.push(Transaction::decode(&signed.raw, DEV_CHAIN_ID.into())?.into());
     }
-    sent.block = Block::new(block.header, transactions, block.requests)
+    sent.encoded_block = Block::new(block.header, transactions, block.requests)
         .encode()
         .into();
     Ok(())

@@ -3,7 +3,7 @@
 use alloy_consensus::TxEip1559;
 use alloy_primitives::{B256, Bytes, TxKind};
 use anyhow::{Context, ensure};
-use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
+use axolotl_client::{accounts::SigningAccount, json_rpc::JsonRpcClient};
 use serde_json::{Value, json};
 
 use crate::{cluster::START, load::FEES, wait};
@@ -27,7 +27,11 @@ impl OldHistory {
     ///
     /// # Errors
     /// When a transaction gets no receipt.
-    pub async fn write(node: &JsonRpc, sender: &Account, blocks: u64) -> anyhow::Result<Self> {
+    pub async fn write(
+        node: &JsonRpcClient,
+        sender: &SigningAccount,
+        blocks: u64,
+    ) -> anyhow::Result<Self> {
         let chain_id = wait::until("the chain", START, async || Ok(node.chain_id().await?)).await?;
         let mut receipts = Vec::new();
         for nonce in 0..blocks {
@@ -35,8 +39,8 @@ impl OldHistory {
                 chain_id,
                 nonce,
                 gas_limit: 100_000,
-                max_fee_per_gas: FEES.max_fee,
-                max_priority_fee_per_gas: FEES.tip,
+                max_fee_per_gas: FEES.max_fee_per_gas,
+                max_priority_fee_per_gas: FEES.max_priority_fee_per_gas,
                 to: TxKind::Create,
                 input: Bytes::from_static(if nonce % 5 == 4 { &REVERTING } else { &LOGGING }),
                 ..TxEip1559::default()
@@ -77,7 +81,7 @@ impl OldHistory {
     ///
     /// # Errors
     /// When it lacks one, or gives another.
-    pub async fn check(&self, node: &JsonRpc) -> anyhow::Result<()> {
+    pub async fn check(&self, node: &JsonRpcClient) -> anyhow::Result<()> {
         for (hash, expected) in &self.receipts {
             let found = node.by_hash("eth_getTransactionReceipt", *hash).await?;
             ensure!(

@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::{Context, bail};
 use axolotl_node::config::NodeArgs;
-use axolotl_settings::{Catalogue, catalogue::command_of, plan::nodes_inherit};
+use axolotl_settings::{SettingsCatalogue, catalogue::command_of, plan::nodes_inherit};
 use serde::Deserialize;
 use serde_json::json;
 use tokio::process::Command;
@@ -33,7 +33,7 @@ impl Setting {
     pub fn is_inherited(&self) -> bool {
         let declared = command_of::<NodeArgs>();
         nodes_inherit(
-            &Catalogue::new(&[(axolotl_settings::Role::Node, &declared)]),
+            &SettingsCatalogue::new(&[(axolotl_settings::Role::Node, &declared)]),
             &self.name,
         )
     }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 /// Describes a revert by its reason string, its panic code or a custom error of the ABI. Falls back
 /// to the raw data.
-pub(crate) fn reverted(data: &Bytes, abi: Option<&JsonAbi>) -> String {
+pub(crate) fn describe_revert(data: &Bytes, abi: Option<&JsonAbi>) -> String {
     if data.is_empty() {
         return "execution reverted".to_owned();
     }
@@ -18,7 +18,7 @@ pub(crate) fn reverted(data: &Bytes, abi: Option<&JsonAbi>) -> String {
     let custom_error = || {
         abi?.errors().find_map(|error| {
             let arguments = DynSolValue::Tuple(error.decode_error(data).ok()?.body);
-            Some(format!("{}{}", error.name, shown(&arguments)))
+            Some(format!("{}{}", error.name, format_value(&arguments)))
         })
     };
     let reason = revert_reason(data)
@@ -35,7 +35,7 @@ pub(crate) fn explain(mut error: RpcError, abi: Option<&JsonAbi>) -> RpcError {
         ..
     } = &mut error
     {
-        *message = reverted(data, abi);
+        *message = describe_revert(data, abi);
     }
     error
 }
@@ -48,12 +48,12 @@ pub(crate) fn to_json(value: &DynSolValue) -> Value {
         DynSolValue::Array(values)
         | DynSolValue::FixedArray(values)
         | DynSolValue::Tuple(values) => values.iter().map(to_json).collect(),
-        value => json!(shown(value)),
+        value => json!(format_value(value)),
     }
 }
 
 /// Returns a value in the syntax of command-line arguments.
-pub(crate) fn shown(value: &DynSolValue) -> String {
+pub(crate) fn format_value(value: &DynSolValue) -> String {
     match value {
         DynSolValue::Bool(value) => value.to_string(),
         DynSolValue::Int(value, _) => value.to_string(),
@@ -64,11 +64,11 @@ pub(crate) fn shown(value: &DynSolValue) -> String {
         DynSolValue::Bytes(value) => hex::encode_prefixed(value),
         DynSolValue::String(value) => printable(value).into_owned(),
         DynSolValue::Array(values) | DynSolValue::FixedArray(values) => {
-            let values: Vec<String> = values.iter().map(shown).collect();
+            let values: Vec<String> = values.iter().map(format_value).collect();
             format!("[{}]", values.join(","))
         }
         DynSolValue::Tuple(values) => {
-            let values: Vec<String> = values.iter().map(shown).collect();
+            let values: Vec<String> = values.iter().map(format_value).collect();
             format!("({})", values.join(","))
         }
         // Structs with names are read as tuples.

@@ -26,16 +26,16 @@ use axolotl_common::{
 };
 use axolotl_ledger::ChainSpec;
 use axolotl_service::user_file;
-use axolotl_settings::Sources;
+use axolotl_settings::SettingSources;
 use clap::Args;
 use serde_json::json;
 use zeroize::Zeroizing;
 
 pub(crate) use self::{
-    appointment::Nomination,
+    appointment::AppointmentDraft,
     file::{read_approvals, read_decision, write_decision},
     key::SigningKey,
-    review::Reviewed,
+    review::VerifiedChange,
 };
 pub use self::{key::KeyArgs, pending::PendingArgs, records::RecordsArgs};
 
@@ -62,7 +62,7 @@ impl ChangesArgs {
     /// Prints the pending changes that `is_selected` accepts, or `text_if_none` if there are none.
     pub(crate) async fn show(
         &self,
-        sources: &Sources,
+        sources: &SettingSources,
         is_selected: fn(&PendingRecordReport) -> bool,
         text_if_none: &str,
     ) -> anyhow::Result<()> {
@@ -74,7 +74,7 @@ impl ChangesArgs {
         } else if changes.is_empty() {
             output::print(text_if_none)
         } else {
-            let descriptions: Vec<_> = changes.iter().map(Reviewed::describe).collect();
+            let descriptions: Vec<_> = changes.iter().map(VerifiedChange::describe).collect();
             output::print(&descriptions.join("\n"))
         }
     }
@@ -95,7 +95,7 @@ pub(crate) fn new_key(
     }
     let mut facts = vec![("Key file", args.file.display().to_string())];
     facts.extend(public_key_facts(public));
-    output::print(&table::facts(&facts))
+    output::print(&table::key_value_lines(&facts))
 }
 
 /// Reads an offline key or an authority key.
@@ -150,14 +150,14 @@ pub(crate) fn still_missing(file: &Path, holders: usize, seats: usize) -> String
 /// A key, and the chain whose decisions it approves in files.
 pub(crate) struct Approver {
     pub(crate) spec: Arc<ChainSpec>,
-    pub(crate) key: SigningKey,
+    pub(crate) signing_key: SigningKey,
 }
 
 impl Approver {
     pub(crate) fn new(genesis: &Path, key: &KeyArgs) -> anyhow::Result<Self> {
         Ok(Self {
             spec: axolotl_genesis::read(genesis)?.0,
-            key: key.open()?,
+            signing_key: key.open()?,
         })
     }
 
@@ -198,7 +198,7 @@ impl Approver {
         };
 
         let mut approvals = read_decision(file)?.unwrap_or_default();
-        self.key
+        self.signing_key
             .approve(&self.spec.chain, &decision, &mut approvals)
             .await?;
         write_decision(file, &approvals)?;
@@ -215,7 +215,7 @@ impl Approver {
     ) -> anyhow::Result<ApprovableDecision> {
         let chain = &self.spec.chain;
         records.reserve_epoch(
-            self.key.path(),
+            self.signing_key.path(),
             chain,
             signed.record.number,
             signed.record.hash(chain),
@@ -224,7 +224,7 @@ impl Approver {
         let decision = ApprovableDecision::Record {
             hash: signed.record.hash(chain),
         };
-        self.key
+        self.signing_key
             .approve(chain, &decision, &mut signed.approvals)
             .await?;
         write_decision(file, signed)?;

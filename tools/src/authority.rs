@@ -8,15 +8,15 @@ use std::{path::PathBuf, process::ExitCode};
 use anyhow::{Context, bail, ensure};
 use axolotl_client::{options::OutputArgs, output};
 use axolotl_common::{Epoch, PublicKey};
-use axolotl_registry::ca::Derived;
-use axolotl_settings::Sources;
+use axolotl_registry::ca::AuthorityDerivedKeys;
+use axolotl_settings::SettingSources;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
 pub use self::sign::SignArgs;
 use crate::approvals::{
-    Approver, ChangesArgs, KeyArgs, NewKeyArgs, Nomination, PendingArgs, RecordsArgs, Reviewed,
-    new_key, read_key, read_restart, still_missing,
+    AppointmentDraft, Approver, ChangesArgs, KeyArgs, NewKeyArgs, PendingArgs, RecordsArgs,
+    VerifiedChange, new_key, read_key, read_restart, still_missing,
 };
 
 /// Arguments of `axolotl authority`.
@@ -151,7 +151,7 @@ pub struct AcceptLossArgs {
 /// # Errors
 /// When a file cannot be read or written, a key is not one of the chain's, or the node cannot be
 /// asked.
-pub async fn run(args: AuthorityArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
+pub async fn run(args: AuthorityArgs, sources: &SettingSources) -> anyhow::Result<ExitCode> {
     match args.command {
         AuthorityCommand::NewKey(args) => new_key(&args, |key| {
             vec![
@@ -175,7 +175,7 @@ pub async fn run(args: AuthorityArgs, sources: &Sources) -> anyhow::Result<ExitC
 
 fn print_ca(args: &CaArgs) -> anyhow::Result<()> {
     let key = read_key(&args.key)?;
-    let ca = Derived::of(&key).ca.pem();
+    let ca = AuthorityDerivedKeys::of(&key).ca.pem();
     if args.output.json {
         output::print_json(&json!({ "public_key": key.public(), "ca": ca }))
     } else {
@@ -185,13 +185,13 @@ fn print_ca(args: &CaArgs) -> anyhow::Result<()> {
 
 // Decisions that a node passes on.
 
-async fn approve(args: &ApproveArgs, sources: &Sources) -> anyhow::Result<()> {
+async fn approve(args: &ApproveArgs, sources: &SettingSources) -> anyhow::Result<()> {
     let key = args.key.open()?;
     let pending = args.pending.open(sources)?;
     let changes = pending.changes().await?;
 
     let epoch = Epoch(args.epoch);
-    let is_selected = |Reviewed { report: change, .. }: &&Reviewed| {
+    let is_selected = |VerifiedChange { report: change, .. }: &&VerifiedChange| {
         change.epoch == epoch
             && args
                 .record
@@ -230,7 +230,7 @@ impl HolderArgs {
         let approver = Approver::new(&self.genesis, &self.key)?;
         let genesis = self.genesis.display();
         let spec = &approver.spec;
-        let key = &approver.key;
+        let key = &approver.signing_key;
 
         let advice = if spec.genesis.axolotl().owners.is_empty() {
             ""
@@ -261,7 +261,7 @@ impl HolderArgs {
 
 async fn appoint(args: &AppointArgs) -> anyhow::Result<()> {
     let holder = args.holder.open()?;
-    let mut nomination = Nomination::open(
+    let mut nomination = AppointmentDraft::open(
         &args.holder.file,
         &holder,
         args.authority,

@@ -42,7 +42,7 @@ use anyhow::{Context, bail, ensure};
 use axolotl_archive::{ArchiveError, check_new_password};
 use axolotl_client::{
     options::{self, OutputArgs},
-    output::{self, Usage},
+    output::{self, UsageError},
     registry::RegistryClient,
     table,
 };
@@ -52,7 +52,7 @@ use axolotl_service::{
     password::{self, Password},
     user_file,
 };
-use axolotl_settings::Sources;
+use axolotl_settings::SettingSources;
 use clap::{Args, Subcommand, value_parser};
 use indicatif::DecimalBytes;
 use serde::Serialize;
@@ -64,14 +64,14 @@ use tokio::{
 
 use self::{
     inspect::{InspectArgs, VerifyArgs},
-    session::{Disowned, Session},
-    single::{Manifest, detached},
+    session::{ArchiveSession, TimelineDisowned},
+    single::{Manifest, run_detached},
     stored::{AccessArgs, NEEDS_PASSWORD, lost_packs_advice, plain_directory, url_of},
 };
 pub use self::{registry_part::archived_registry, stored::credentials_fault};
 use crate::{
     local::SiteArgs,
-    locate::{ChainArgs, Purpose, Target},
+    locate::{ChainArgs, ChainSearchPurpose, LocatedChain},
 };
 
 /// A schedule repeats a failed backup after this time, unless its own interval is shorter.
@@ -120,7 +120,7 @@ pub struct BackupArgs {
 struct TakeArgs {
     /// After each backup, remove all but the newest N of this chain, and those with blocks that no other has; those with
     /// --state-only count separately [default: remove none].
-    #[arg(long, value_name = "N", value_parser = options::count)]
+    #[arg(long, value_name = "N", value_parser = options::parse_positive)]
     keep: Option<NonZeroUsize>,
     /// Let --keep remove a single backup even if it has the last copy of old blocks, as on a chain that prunes them.
     #[arg(long, requires = "keep", conflicts_with = "follow")]
@@ -162,7 +162,7 @@ If the archive's share is merely not mounted, mount it instead: the new archive 
 }
 
 fn interval(text: &str) -> Result<Duration, &'static str> {
-    Some(options::time(text)?)
+    Some(options::parse_duration(text)?)
         .filter(|time| (1..=366 * 86_400).contains(&time.as_secs()))
         .ok_or("expected a time from 1s to a year")
 }
@@ -204,7 +204,7 @@ impl BackupArgs {
 
 /// A verified backup, as it is printed.
 #[derive(Debug, Serialize)]
-struct Outcome {
+struct VerifiedBackupReport {
     path: PathBuf,
     #[serde(flatten)]
     manifest: Manifest,
@@ -215,7 +215,7 @@ struct Outcome {
     seconds: f64,
 }
 
-impl Outcome {
+impl VerifiedBackupReport {
     fn text(&self, verb: &str) -> String {
         let manifest = &self.manifest;
         let summary = &manifest.summary;
@@ -256,7 +256,7 @@ impl Outcome {
                 .iter()
                 .map(|path| ("Removed", path.display().to_string())),
         );
-        table::facts(&facts)
+        table::key_value_lines(&facts)
     }
 }
 
@@ -264,7 +264,7 @@ impl Outcome {
 ///
 /// # Errors
 /// When a single backup fails or is interrupted. No partial backup is left behind.
-pub async fn run(args: BackupArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
+pub async fn run(args: BackupArgs, sources: &SettingSources) -> anyhow::Result<ExitCode> {
     match &args.command {
         Some(BackupCommand::List(args)) => return inspect::list(args, sources),
         Some(BackupCommand::Verify(args)) => return inspect::verify(args, sources).await,
@@ -277,13 +277,14 @@ pub async fn run(args: BackupArgs, sources: &Sources) -> anyhow::Result<ExitCode
     let password = read_password(args.access.password_file.as_deref())?;
     let writes_archive = args.follow || plain_directory(&url).is_none();
     if writes_archive {
-        ensure!(password.is_some(), Usage(NEEDS_PASSWORD.to_owned()));
+        ensure!(password.is_some(), UsageError(NEEDS_PASSWORD.to_owned()));
         ensure!(
             !args.options.state_only,
-            Usage("an archive holds all blocks; omit --state-only".to_owned())
+            UsageError("an archive holds all blocks; omit --state-only".to_owned())
         );
     } else if let Some(password) = &password {
-        check_new_password(password).map_err(|error| Usage(format!("--password-file: {error}")))?;
+        check_new_password(password)
+            .map_err(|error| UsageError(format!("--password-file: {error}")))?;
     }
 
     let is_endless = args.follow || args.every.is_some();
@@ -294,17 +295,17 @@ pub async fn run(args: BackupArgs, sources: &Sources) -> anyhow::Result<ExitCode
         .chain
         .registry
         .named()
-        .map(|_| args.chain.find(sources, Purpose::Backup));
+        .map(|_| args.chain.find(sources, ChainSearchPurpose::Backup));
     let remote = match named_target {
-        Some(Ok(target @ Target::Url { .. })) => Some(args.chain.operator(&target)?),
+        Some(Ok(target @ LocatedChain::Url { .. })) => Some(args.chain.operator(&target)?),
         _ => None,
     };
-    let job = Arc::new(Job {
-        url,
+    let job = Arc::new(BackupJob {
+        destination_url: url,
         password,
         args,
-        sources: sources.clone(),
-        fixed_client: remote.filter(|_| !is_endless),
+        setting_sources: sources.clone(),
+        one_off_registry_client: remote.filter(|_| !is_endless),
     });
 
     let mut interrupt = signal(SignalKind::interrupt())?;
@@ -320,31 +321,32 @@ pub async fn run(args: BackupArgs, sources: &Sources) -> anyhow::Result<ExitCode
         ended = Box::pin(work) => return ended.map(|()| ExitCode::SUCCESS),
         _ = interrupt.recv() => {}
         _ = terminate.recv() => {}
-        _ = detached(|| Ok(io::copy(&mut io::stdin(), &mut io::sink())?)), if job.args.supervised => {}
+        _ = run_detached(|| Ok(io::copy(&mut io::stdin(), &mut io::sink())?)), if job.args.supervised => {}
     }
     ensure!(is_endless, "interrupted; the backup was not completed");
     Ok(ExitCode::SUCCESS)
 }
 
 /// The arguments and secrets of one run of `axolotl backup`.
-struct Job {
+struct BackupJob {
     args: BackupArgs,
-    sources: Sources,
+    setting_sources: SettingSources,
     /// The client for a one-off backup of a registry that is given by URL. It is kept because its
     /// token may have come from a pipe, which can be read only once.
-    fixed_client: Option<RegistryClient>,
-    url: BackupUrl,
+    one_off_registry_client: Option<RegistryClient>,
+    destination_url: BackupUrl,
     password: Option<Password>,
 }
 
-impl Job {
+impl BackupJob {
     /// Returns a client. Looks for the registry on each call, because it may have a new address or
     /// token.
     fn registry(&self) -> anyhow::Result<RegistryClient> {
         let chain = &self.args.chain;
-        let find = || chain.operator(&chain.find(&self.sources, Purpose::Backup)?);
+        let find =
+            || chain.operator(&chain.find(&self.setting_sources, ChainSearchPurpose::Backup)?);
         Ok(self
-            .fixed_client
+            .one_off_registry_client
             .clone()
             .map_or_else(find, Ok)?
             .with_timeout(RESPONSE_TIMEOUT))
@@ -352,11 +354,11 @@ impl Job {
 
     /// Returns the hash by which the registry identifies the archive's location.
     fn location_hash(&self) -> Hash {
-        known::location_hash(&self.url, self.args.mounted_from.as_deref())
+        known::location_hash(&self.destination_url, self.args.mounted_from.as_deref())
     }
 
     /// Opens the archive. Reads the secrets from their files again, since they may have changed.
-    async fn session(&self) -> anyhow::Result<Session> {
+    async fn session(&self) -> anyhow::Result<ArchiveSession> {
         let access = &self.args.access;
         let registry = self.registry()?;
 
@@ -371,11 +373,11 @@ impl Job {
 
         let known_fingerprint = known::fingerprint_at(&registry, self.location_hash()).await?;
         let store = known::store(
-            &self.url,
-            &access.credentials(&self.url, &self.sources)?,
+            &self.destination_url,
+            &access.credentials(&self.destination_url, &self.setting_sources)?,
             known_fingerprint,
         )?;
-        Box::pin(Session::open(
+        Box::pin(ArchiveSession::open(
             registry,
             store.on_retry(stored::note_retry),
             known_fingerprint,
@@ -386,10 +388,10 @@ impl Job {
     }
 
     /// Takes a backup, and notifies the registry of the outcome.
-    async fn take(self: &Arc<Self>) -> anyhow::Result<Outcome> {
+    async fn take(self: &Arc<Self>) -> anyhow::Result<VerifiedBackupReport> {
         let registry = self.registry()?;
         let options = &self.args.options;
-        if let Some(directory) = plain_directory(&self.url) {
+        if let Some(directory) = plain_directory(&self.destination_url) {
             return Box::pin(take::take(
                 &registry,
                 directory,
@@ -401,9 +403,9 @@ impl Job {
 
         let job = Arc::clone(self);
         let started = Instant::now();
-        let outcome = detached(move || Handle::current().block_on(job.add_base()))
+        let outcome = run_detached(move || Handle::current().block_on(job.add_base()))
             .await
-            .with_context(|| self.url.to_string());
+            .with_context(|| self.destination_url.to_string());
         source::report(
             &registry,
             options,
@@ -415,7 +417,7 @@ impl Job {
     }
 
     /// Adds a base (a snapshot) and the registry's backup to the archive, and packs older blocks.
-    async fn add_base(&self) -> anyhow::Result<Outcome> {
+    async fn add_base(&self) -> anyhow::Result<VerifiedBackupReport> {
         let time = SystemTime::now();
         let started = Instant::now();
         let session = self.session().await?;
@@ -424,9 +426,9 @@ impl Job {
             // Retention normally runs after a base is stored. This base does not fit, so make room
             // first and try again.
             Err(error) if matches!(error.downcast_ref(), Some(ArchiveError::Full { .. })) => {
-                let bases = session.archive.outline()?.bases.into_iter();
+                let bases = session.archive.merged_catalog()?.base_snapshots.into_iter();
                 let newest = bases.max_by_key(|base| (base.timeline(), base.height()));
-                session.retain(&newest.ok_or(error)?.holdings.chain_end.timelines);
+                session.apply_retention(&newest.ok_or(error)?.holdings.chain_end.timelines);
                 Box::pin(session.take_base()).await?
             }
             taken => taken?,
@@ -437,7 +439,7 @@ impl Job {
 
         // Pack the older blocks, unless the base includes them, as it does when the nodes' release
         // is too old for packs.
-        let mut catalog = session.archive.outline()?;
+        let mut catalog = session.archive.merged_catalog()?;
         let mut is_packing = new.contents.older_block_count == 0;
         while is_packing {
             let step = Box::pin(packing::step(
@@ -451,10 +453,10 @@ impl Job {
             )?;
             session.record_packs(line, &mut catalog)?;
         }
-        session.retain(line);
+        session.apply_retention(line);
 
-        if let Some(timeline) = session.disowned(line)? {
-            bail!("the backup is stored, but {}", Disowned(timeline));
+        if let Some(timeline) = session.disowned_timeline(line)? {
+            bail!("the backup is stored, but {}", TimelineDisowned(timeline));
         }
         let lost = catalog.lost_packs(line);
         ensure!(
@@ -463,8 +465,8 @@ impl Job {
             lost_packs_advice(&lost)
         );
 
-        Ok(Outcome {
-            path: self.url.to_string().into(),
+        Ok(VerifiedBackupReport {
+            path: self.destination_url.to_string().into(),
             manifest: Manifest {
                 has_authority_key: Some(has_key),
                 oldest_block: catalog.oldest_block(line, height).unwrap_or(height),
@@ -495,8 +497,9 @@ impl Job {
     /// Takes backups for ever. A restarted schedule continues from the newest backup in its
     /// directory.
     async fn repeat(self: &Arc<Self>, interval: Duration) -> anyhow::Result<()> {
-        let newest = plain_directory(&self.url)
-            .and_then(|directory| target::newest(directory, self.args.options.state_only));
+        let newest = plain_directory(&self.destination_url).and_then(|directory| {
+            target::newest_backup_time(directory, self.args.options.state_only)
+        });
         let age = newest.and_then(|time| SystemTime::now().duration_since(time).ok());
         let mut wait = age.map_or(Duration::ZERO, |age| interval.saturating_sub(age));
 

@@ -10,7 +10,7 @@ use axolotl_client::{
     wallet::Wallet,
 };
 use axolotl_ledger::amount::ether;
-use axolotl_settings::Sources;
+use axolotl_settings::SettingSources;
 use clap::Args;
 use serde_json::json;
 
@@ -39,7 +39,7 @@ struct Account {
 ///
 /// # Errors
 /// When an account is unknown, or the node cannot be asked.
-pub async fn run(args: BalanceArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
+pub async fn run(args: BalanceArgs, sources: &SettingSources) -> anyhow::Result<ExitCode> {
     let wallet = Wallet::new(args.wallet.wallet.as_deref());
 
     let mut accounts = Vec::new();
@@ -62,9 +62,9 @@ pub async fn run(args: BalanceArgs, sources: &Sources) -> anyhow::Result<ExitCod
 
     if args.accounts.is_empty() {
         let wallet = wallet?;
-        for entry in wallet.list()?.entries {
+        for entry in wallet.list()?.accounts {
             if let Some(address) = entry.keystore.address() {
-                let name = Some(entry.name);
+                let name = Some(entry.account_name);
                 accounts.push(Account { name, address });
             }
         }

@@ -5,14 +5,14 @@ use std::process::ExitCode;
 use alloy_primitives::{B256, Bytes};
 use anyhow::{Context, bail};
 use axolotl_client::{
-    json_rpc::{JsonRpc, builder_of, quantity},
+    json_rpc::{JsonRpcClient, builder_of, quantity},
     options::{OutputArgs, RpcArgs, advise},
-    output::{self, Usage},
+    output::{self, UsageError},
     table,
 };
 use axolotl_common::Origin;
 use axolotl_ledger::amount::gwei;
-use axolotl_settings::Sources;
+use axolotl_settings::SettingSources;
 use clap::Args;
 use serde_json::{Value, json};
 
@@ -41,9 +41,9 @@ enum BlockSelector {
     Hash(B256),
 }
 
-fn parse_selector(text: &str) -> Result<BlockSelector, Usage> {
+fn parse_selector(text: &str) -> Result<BlockSelector, UsageError> {
     let invalid = || {
-        Usage(format!(
+        UsageError(format!(
             "{text:?} is not a valid block: expected `latest`, a height, or a hash of 0x and 64 hexadecimal \
              digits"
         ))
@@ -69,7 +69,7 @@ fn parse_selector(text: &str) -> Result<BlockSelector, Usage> {
 ///
 /// # Errors
 /// When there is no such block, or the node cannot be asked.
-pub async fn run(args: BlockArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
+pub async fn run(args: BlockArgs, sources: &SettingSources) -> anyhow::Result<ExitCode> {
     let selector = parse_selector(&args.block)?;
     let node = locate::rpc(&args.rpc, sources)?;
 
@@ -93,15 +93,19 @@ pub async fn run(args: BlockArgs, sources: &Sources) -> anyhow::Result<ExitCode>
         // origin (its genesis height). The block's builder is then not shown.
         let origin = node.origin().await.ok();
         let text = render(&block, origin);
-        let text = text.with_context(|| format!("{} gave no block: {block}", node.name()))?;
+        let text =
+            text.with_context(|| format!("{} gave no block: {block}", node.redacted_url()))?;
         output::print(&text)?;
     }
     Ok(ExitCode::SUCCESS)
 }
 
-async fn explain_missing_block(node: &JsonRpc, selector: BlockSelector) -> anyhow::Result<String> {
+async fn explain_missing_block(
+    node: &JsonRpcClient,
+    selector: BlockSelector,
+) -> anyhow::Result<String> {
     let head = node.block_number().await.map_err(advise)?;
-    let url = node.name();
+    let url = node.redacted_url();
     Ok(match selector {
         BlockSelector::Latest => format!("{url} has no block yet"),
         BlockSelector::Number(number) => {
@@ -145,7 +149,7 @@ fn render(block: &Value, origin: Option<Origin>) -> Option<String> {
     }
     lines.push(("Transactions", transactions.len().to_string()));
 
-    let mut text = table::facts(&lines);
+    let mut text = table::key_value_lines(&lines);
     for hash in transactions.iter().take(SHOWN_TRANSACTIONS) {
         text.push_str(&format!("  {}\n", hash.as_str()?));
     }
@@ -161,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn blocks_are_named_in_three_ways() {
+    fn a_block_selector_is_latest_a_number_or_a_hash() {
         let hash = format!("0x{}", "ab".repeat(32));
         assert_eq!(parse_selector("latest"), Ok(BlockSelector::Latest));
         assert_eq!(parse_selector("12"), Ok(BlockSelector::Number(12)));
@@ -184,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_builder_is_shown_only_above_a_known_origin() {
+    fn a_blocks_builder_is_shown_only_if_the_block_is_known_to_be_above_the_genesis_height() {
         let hash = B256::repeat_byte(0xab);
         let block = json!({
             "number": "0x10", "timestamp": "0x1", "transactions": [], "gasUsed": "0x0", "gasLimit": "0x1",

@@ -5,14 +5,16 @@ mod stage;
 use std::{collections::BTreeMap, process::ExitCode};
 
 use axolotl_client::{options::OutputArgs, output, table};
-use axolotl_settings::{Finding, Launcher, Role, Values, file_modes::ExposedFile, plan};
+use axolotl_settings::{
+    Launcher, Role, SettingFinding, Values, file_modes::ExposedCredentialFile, plan,
+};
 use clap::{Args, Subcommand};
 use serde_json::json;
 
 pub use self::stage::StageArgs;
 use crate::{
     local::SiteArgs,
-    settings::{Settings, Validation, report},
+    settings::{ProcessSettings, SettingsValidation, report},
     up,
 };
 
@@ -66,10 +68,10 @@ impl ConfigCommand {
 }
 
 /// The values of each role, and the findings about settings that do not reach their service.
-type ResolvedSettings = (BTreeMap<Role, Values>, Vec<Finding>);
+type ResolvedSettings = (BTreeMap<Role, Values>, Vec<SettingFinding>);
 
 impl ScopeArgs {
-    fn resolve(&self, settings: &Settings) -> anyhow::Result<ResolvedSettings> {
+    fn resolve(&self, settings: &ProcessSettings) -> anyhow::Result<ResolvedSettings> {
         let sources = &settings.sources;
         let Some(role) = self.role else {
             let mut plan = self.site.plan(settings)?;
@@ -82,7 +84,7 @@ impl ScopeArgs {
         };
 
         let values = plan::of_service(sources, role);
-        let (findings, _) = settings.surroundings(role, &values);
+        let (findings, _) = settings.check_other_settings(role, &values);
         Ok(([(role, values)].into(), findings))
     }
 }
@@ -91,7 +93,7 @@ impl ScopeArgs {
 ///
 /// # Errors
 /// When a start would be refused.
-pub fn run(command: &ConfigCommand, settings: &Settings) -> anyhow::Result<ExitCode> {
+pub fn run(command: &ConfigCommand, settings: &ProcessSettings) -> anyhow::Result<ExitCode> {
     match command {
         ConfigCommand::Show { scope, all } => show(scope, *all, settings)?,
         ConfigCommand::Check(scope) => check(scope, settings)?,
@@ -100,21 +102,28 @@ pub fn run(command: &ConfigCommand, settings: &Settings) -> anyhow::Result<ExitC
     Ok(ExitCode::SUCCESS)
 }
 
-fn show(scope: &ScopeArgs, include_defaults: bool, settings: &Settings) -> anyhow::Result<()> {
+fn show(
+    scope: &ScopeArgs,
+    include_defaults: bool,
+    settings: &ProcessSettings,
+) -> anyhow::Result<()> {
     let (values, findings) = scope.resolve(settings)?;
     let catalogue = &settings.sources.catalogue;
 
     let mut rows = Vec::new();
     for (role, values) in &values {
-        for (name, default) in catalogue.of(*role) {
+        for (name, default) in catalogue.settings_of(*role) {
             let (value, source) = match values.get(name) {
                 Some(value) => (
-                    Some(catalogue.shown(name, &value.text)),
+                    Some(catalogue.redacted(name, &value.text)),
                     value.source.to_string(),
                 ),
                 None if !include_defaults => continue,
                 None if scope.role.is_none()
-                    && scope.site.launcher().decides(catalogue, *role, name) =>
+                    && scope
+                        .site
+                        .launcher()
+                        .overrides_setting(catalogue, *role, name) =>
                 {
                     (None, "set by up".to_owned())
                 }
@@ -155,23 +164,23 @@ fn show(scope: &ScopeArgs, include_defaults: bool, settings: &Settings) -> anyho
     report(&findings, Vec::new())
 }
 
-fn check(scope: &ScopeArgs, settings: &Settings) -> anyhow::Result<()> {
+fn check(scope: &ScopeArgs, settings: &ProcessSettings) -> anyhow::Result<()> {
     let (values, mut findings) = scope.resolve(settings)?;
     if let Some(registry_values) = values.get(&Role::Registry) {
-        findings.extend(crate::backup::stored::missing_key(
+        findings.extend(crate::backup::stored::missing_credentials_warning(
             registry_values,
             &settings.sources,
         ));
     }
 
-    let Validation {
+    let SettingsValidation {
         mut faults,
         mut warnings,
-        exposed_files,
+        exposed_secret_files: exposed_files,
     } = match scope.role {
         Some(role) => {
-            let mut validation = (settings.validate)(role, &values[&role], &settings.sources);
-            let (_, surrounding_faults) = settings.surroundings(role, &values[&role]);
+            let mut validation = (settings.validate_role)(role, &values[&role], &settings.sources);
+            let (_, surrounding_faults) = settings.check_other_settings(role, &values[&role]);
             validation.faults.extend(surrounding_faults);
             validation
         }
@@ -188,10 +197,13 @@ fn check(scope: &ScopeArgs, settings: &Settings) -> anyhow::Result<()> {
             // No warning is needed here: the plan's findings already report a gateway that is more
             // open than its nodes.
             let warnings = Vec::new();
-            Validation {
+            SettingsValidation {
                 faults,
                 warnings,
-                exposed_files: values.values().flat_map(ExposedFile::among).collect(),
+                exposed_secret_files: values
+                    .values()
+                    .flat_map(ExposedCredentialFile::among)
+                    .collect(),
             }
         }
     };
@@ -199,7 +211,7 @@ fn check(scope: &ScopeArgs, settings: &Settings) -> anyhow::Result<()> {
     // A file that others can write fails this check. A starting service only warns about such a
     // file, so that an upgrade does not stop the service.
     for file in exposed_files {
-        if file.is_writable {
+        if file.is_writable_by_others {
             faults.push(file.to_string());
         } else {
             warnings.push(file.to_string());

@@ -10,20 +10,20 @@ use alloy_json_abi::{Function, JsonAbi, Param};
 use alloy_primitives::{Address, Bytes, TxKind, hex};
 use anyhow::{Context, bail, ensure};
 use axolotl_client::{
-    json_rpc::JsonRpc,
+    json_rpc::JsonRpcClient,
     options::{OutputArgs, RpcArgs, advise},
-    output::{self, Usage},
+    output::{self, UsageError},
     wallet::read_address,
 };
 use axolotl_ledger::amount::Amount;
-use axolotl_settings::Sources;
+use axolotl_settings::SettingSources;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use crate::{
-    abi::{explain, shown, to_json},
+    abi::{explain, format_value, to_json},
     locate,
-    transact::{Act, Sender, TransactArgs, transact},
+    transact::{TransactArgs, TransactionIntent, TransactionSigner, transact},
 };
 
 /// The size limit of a file with an ABI or code. Compilers write a few hundred kilobytes.
@@ -118,7 +118,7 @@ struct SendArgs {
 ///
 /// # Errors
 /// When a file or argument is invalid, or the node refuses the request.
-pub async fn run(args: ContractArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
+pub async fn run(args: ContractArgs, sources: &SettingSources) -> anyhow::Result<ExitCode> {
     match args.command {
         ContractCommand::Deploy(args) => {
             let (abi, code) = read_artifact(&args.abi)?;
@@ -140,7 +140,7 @@ pub async fn run(args: ContractArgs, sources: &Sources) -> anyhow::Result<ExitCo
 }
 
 /// Refuses an account without code, at which every call succeeds and does nothing.
-async fn ensure_has_code(node: &JsonRpc, contract: Address) -> anyhow::Result<()> {
+async fn ensure_has_code(node: &JsonRpcClient, contract: Address) -> anyhow::Result<()> {
     let code = node
         .call("eth_getCode", json!([contract, "latest"]))
         .await
@@ -148,13 +148,13 @@ async fn ensure_has_code(node: &JsonRpc, contract: Address) -> anyhow::Result<()
     ensure!(
         code != "0x",
         "there is no contract at {contract}; check the address, and that {} is the right chain",
-        node.name()
+        node.redacted_url()
     );
     Ok(())
 }
 
 /// Checks the EIP-55 checksum of each address in a value, as it is spelled in `argument`.
-fn check_addresses(value: &DynSolValue, argument: &str) -> Result<(), Usage> {
+fn check_addresses(value: &DynSolValue, argument: &str) -> Result<(), UsageError> {
     if let Some(address) = value.as_address() {
         let digits = hex::encode(address);
         let spellings = argument.split(|c: char| !c.is_ascii_hexdigit());
@@ -176,22 +176,22 @@ impl PayArgs {
     /// Signs and sends a transaction, and waits for its receipt.
     async fn send(
         &self,
-        node: JsonRpc,
+        node: JsonRpcClient,
         to: TxKind,
         data: Bytes,
         abi: &JsonAbi,
     ) -> anyhow::Result<ExitCode> {
         let sender = match (&self.from, self.how.dev) {
-            (None, Some(index)) => Sender::Dev(index),
-            (Some(name), None) => Sender::of_wallet(&self.how, name)?,
-            _ => bail!(Usage("specify one signer: --from or --dev".to_owned())),
+            (None, Some(index)) => TransactionSigner::Dev(index),
+            (Some(name), None) => TransactionSigner::of_wallet(&self.how, name)?,
+            _ => bail!(UsageError("specify one signer: --from or --dev".to_owned())),
         };
 
-        let act = Act {
+        let act = TransactionIntent {
             to,
             amount: self.value.0,
             data,
-            abi: Some(abi),
+            error_abi: Some(abi),
         };
         transact(node, &self.how, &sender, act).await
     }
@@ -267,7 +267,7 @@ fn parse_arguments(inputs: &[Param], arguments: &[String]) -> anyhow::Result<Vec
     };
     ensure!(
         inputs.len() == arguments.len(),
-        Usage(format!(
+        UsageError(format!(
             "{} arguments, expected {}: ({})",
             arguments.len(),
             inputs.len(),
@@ -277,9 +277,9 @@ fn parse_arguments(inputs: &[Param], arguments: &[String]) -> anyhow::Result<Vec
 
     let parse = |(input, argument): (&Param, &String)| {
         let kind: DynSolType = input.resolve().with_context(|| input.ty.clone())?;
-        let value = kind
-            .coerce_str(argument)
-            .map_err(|error| Usage(format!("{argument:?} is not a valid {}: {error}", input.ty)))?;
+        let value = kind.coerce_str(argument).map_err(|error| {
+            UsageError(format!("{argument:?} is not a valid {}: {error}", input.ty))
+        })?;
         check_addresses(&value, argument)?;
         Ok(value)
     };
@@ -330,7 +330,7 @@ impl FunctionArgs {
             [function] => function,
             [] => {
                 let all: Vec<String> = abi.functions().map(Function::signature).collect();
-                bail!(Usage(format!(
+                bail!(UsageError(format!(
                     "no function {:?}; there are {}",
                     self.function,
                     all.join(", ")
@@ -341,7 +341,7 @@ impl FunctionArgs {
                     .iter()
                     .map(|function| function.signature())
                     .collect();
-                bail!(Usage(format!(
+                bail!(UsageError(format!(
                     "several functions {:?}: specify one of {}",
                     self.function,
                     all.join(", ")
@@ -355,7 +355,7 @@ impl FunctionArgs {
     }
 }
 
-async fn call(args: &CallArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
+async fn call(args: &CallArgs, sources: &SettingSources) -> anyhow::Result<ExitCode> {
     let (abi, _) = read_artifact(&args.function.abi)?;
     let (contract, function, data) = args.function.encode_call(&abi)?;
     let node = locate::rpc(&args.rpc, sources)?;
@@ -376,7 +376,7 @@ async fn call(args: &CallArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
     } else {
         let lines: String = values
             .iter()
-            .map(|value| format!("{}\n", shown(value)))
+            .map(|value| format!("{}\n", format_value(value)))
             .collect();
         output::print(&lines)?;
     }
@@ -435,7 +435,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_printed_as_they_are_read() {
+    fn abi_values_are_printed_in_the_same_syntax_in_which_they_are_parsed() {
         for (kind, text) in [
             (
                 "uint256",
@@ -446,7 +446,7 @@ mod tests {
             ("(bool,uint8[])", "(true,[1,2])"),
         ] {
             let value = DynSolType::parse(kind).unwrap().coerce_str(text).unwrap();
-            assert_eq!(shown(&value), text);
+            assert_eq!(format_value(&value), text);
         }
     }
 }

@@ -9,10 +9,10 @@ use std::{
 
 use axolotl_client::{
     http,
-    options::{self, OutputArgs, asked_at},
+    options::{self, OutputArgs, connect_address},
     output,
 };
-use axolotl_service::http_client::Trust;
+use axolotl_service::http_client::TlsTrust;
 use clap::Args;
 use serde_json::json;
 
@@ -34,7 +34,7 @@ pub struct HealthArgs {
     #[arg(long)]
     pub ready: bool,
     /// Request timeout.
-    #[arg(long, default_value = "3s", value_parser = options::time, value_name = "TIME")]
+    #[arg(long, default_value = "3s", value_parser = options::parse_duration, value_name = "TIME")]
     pub timeout: Duration,
     #[command(flatten)]
     output: OutputArgs,
@@ -47,17 +47,17 @@ pub struct HealthArgs {
 /// When the HTTP client cannot be set up, or standard output is closed.
 pub async fn run(args: HealthArgs) -> anyhow::Result<ExitCode> {
     let probe = if args.ready { "/readyz" } else { "/livez" };
-    let address = SocketAddr::new(asked_at(args.bind_addr), args.http_port);
-    let client = http::client_of(Trust::Everybody, None, args.timeout)?;
+    let address = SocketAddr::new(connect_address(args.bind_addr), args.http_port);
+    let client = http::client_with_token(TlsTrust::Everybody, None, args.timeout)?;
 
-    let (url, answer) = http::ask_here(&client, address, probe).await;
+    let (url, answer) = http::get_local(&client, address, probe).await;
     let (healthy, status, detail) = match answer {
         Ok(response) => {
             let code = response.status();
             let body = response.text().await.unwrap_or_default();
             (code.is_success(), Some(code), body.trim().to_owned())
         }
-        Err(error) => (false, None, http::cause(&error)),
+        Err(error) => (false, None, http::describe_error(&error)),
     };
 
     if args.output.json {

@@ -54,7 +54,7 @@ impl<'a> HistoryReader<'a> {
     }
 
     /// Asks the registry which blocks are missing, without taking on a node's request.
-    pub(crate) async fn ask(&self) -> anyhow::Result<OldBlocksOfferResponse> {
+    pub(crate) async fn query_missing_blocks(&self) -> anyhow::Result<OldBlocksOfferResponse> {
         self.offer(None).await
     }
 
@@ -74,7 +74,7 @@ impl<'a> HistoryReader<'a> {
         loop {
             let posted = async {
                 let response = self.registry.post(HISTORY_OFFERS_PATH, &offer).await?;
-                self.registry.whole(response).await?.json()
+                self.registry.read_body(response).await?.json()
             };
             match posted.await {
                 Err(error) if Instant::now() < deadline && !is_permanent_refusal(&error) => {
@@ -159,16 +159,16 @@ fn is_permanent_refusal(error: &anyhow::Error) -> bool {
 }
 
 /// Returns whether the registry answered "404 Not Found".
-pub(crate) fn is_absent(error: &anyhow::Error) -> bool {
+pub(crate) fn is_not_found(error: &anyhow::Error) -> bool {
     error
         .downcast_ref::<RegistryRefusal>()
         .is_some_and(|refusal| refusal.code == StatusCode::NOT_FOUND)
 }
 
 /// Returns the chain's parameters, without the accounts of a large genesis.
-pub(crate) async fn spec(registry: &RegistryClient) -> anyhow::Result<Arc<ChainSpec>> {
+pub(crate) async fn fetch_chain_spec(registry: &RegistryClient) -> anyhow::Result<Arc<ChainSpec>> {
     let text = match registry.fetch("/genesis/summary").await {
-        Err(error) if is_absent(&error) => registry.fetch("/genesis").await?,
+        Err(error) if is_not_found(&error) => registry.fetch("/genesis").await?,
         summary => summary?,
     };
 

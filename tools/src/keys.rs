@@ -10,7 +10,7 @@ use anyhow::{Context, bail};
 use axolotl_client::{options::OutputArgs, output, password::PasswordArgs, table};
 use axolotl_common::{NodeId, key_file};
 use axolotl_files::write_atomic;
-use axolotl_service::{password::of_keys, user_file};
+use axolotl_service::{password::read_key_password, user_file};
 use axolotl_storage::{
     DataDir,
     data_dir::{CONFLICT_RECORD, VolumeIdentity},
@@ -102,14 +102,14 @@ pub struct KeyPasswordArgs {
 impl KeyPasswordArgs {
     /// Opens and locks a data directory.
     pub(crate) fn open(&self, dir: &Path) -> anyhow::Result<DataDir> {
-        let password = of_keys(self.key_password_file.as_deref())?;
+        let password = read_key_password(self.key_password_file.as_deref())?;
         let password = password.as_ref().map(|password| password.as_str());
         Ok(DataDir::open_with(dir, password)?)
     }
 
     /// Opens the data directory of a stopped node read-only.
     pub(crate) fn inspect(&self, dir: &Path) -> anyhow::Result<DataDir> {
-        let password = of_keys(self.key_password_file.as_deref())?;
+        let password = read_key_password(self.key_password_file.as_deref())?;
         let password = password.as_ref().map(|password| password.as_str());
         Ok(DataDir::inspect(dir, password)?)
     }
@@ -178,8 +178,8 @@ fn rotate(args: &RotateArgs) -> anyhow::Result<()> {
     }
 
     let new = args.password.open(&args.new_dir)?;
-    old.give_genesis(&new)?;
-    old.give_chain(&new)?;
+    old.copy_genesis_to(&new)?;
+    old.move_chain_to(&new)?;
     new.mark_stopped()?;
 
     let old_key = old.key().public();
@@ -192,7 +192,7 @@ fn rotate(args: &RotateArgs) -> anyhow::Result<()> {
             "old_public_key": old_key,
         }));
     }
-    output::print(&table::facts(&[
+    output::print(&table::key_value_lines(&[
         ("Data directory", args.new_dir.display().to_string()),
         ("Public key", new_key.to_string()),
         ("Old key", old_key.to_string()),
@@ -298,7 +298,7 @@ fn show(args: &DirArgs) -> anyhow::Result<()> {
     let genesis_label = label
         .as_ref()
         .map_or("NODE_ID".to_owned(), ToString::to_string);
-    output::print(&table::facts(&[
+    output::print(&table::key_value_lines(&[
         ("Data directory", args.data_dir.display().to_string()),
         (
             "Label",

@@ -12,7 +12,7 @@
 //! |---|---|
 //! | 0 | success; also when the reader of standard output has closed the pipe |
 //! | 1 | the command failed, or what it checked is not healthy |
-//! | 2 | wrong command line: a [`Usage`](axolotl_client::output::Usage) error, or one from clap |
+//! | 2 | wrong command line: a [`UsageError`](axolotl_client::output::UsageError) error, or one from clap |
 //!
 //! Results go to standard output, everything else to standard error. No secret is read from an
 //! argument or an environment variable, and only `wallet export --private-key` prints a secret.

@@ -18,13 +18,13 @@ use std::{
 
 use anyhow::{Context, anyhow};
 use axolotl_client::{options::read_token, registry::RegistryClient};
-use axolotl_service::{control_socket, http_client::Trust};
-use axolotl_settings::Sources;
+use axolotl_service::{control_socket, http_client::TlsTrust};
+use axolotl_settings::SettingSources;
 
 use self::{
-    docker::{DEFAULT_NETWORK, running::Containers},
-    home::{Home, quoted},
-    members::{DEFAULT_HOST, HOME_VARIABLE, Member, Role},
+    docker::{DEFAULT_NETWORK, running::ComposeServices},
+    home::{ChainHome, quoted},
+    members::{ChainProcess, DEFAULT_HOST, HOME_VARIABLE, ProcessRole},
 };
 pub use self::{launch::Environment, members::gateway_at, site::SiteArgs};
 
@@ -37,27 +37,27 @@ pub(crate) const SERVICE_DIRECTORY: &str = "/var/lib/axolotl";
 /// A chain on this machine.
 #[derive(Clone, Debug)]
 pub(crate) struct LocalChain {
-    deployment: Deployment,
+    deployment: LocalChainDeployment,
     /// Where the registry listens, or last listened.
-    pub(crate) registry: Option<SocketAddr>,
+    pub(crate) registry_address: Option<SocketAddr>,
     /// Where the gateway listens, or last listened.
-    pub(crate) gateway: Option<SocketAddr>,
+    pub(crate) gateway_address: Option<SocketAddr>,
 }
 
 /// How a chain runs on this machine.
 #[derive(Clone, Debug)]
-enum Deployment {
+enum LocalChainDeployment {
     Processes {
         data_dir: PathBuf,
-        home: Option<Home>,
-        members: Vec<Member>,
+        home: Option<ChainHome>,
+        members: Vec<ChainProcess>,
     },
-    Docker(Containers),
+    Docker(ComposeServices),
 }
 
 /// Where the log of a service or node is.
 #[derive(Debug)]
-pub(crate) enum Log {
+pub(crate) enum LogLocation {
     File(PathBuf),
     Container { name: String },
     Unit { name: String },
@@ -69,27 +69,36 @@ impl LocalChain {
         // Root also sees the processes in containers. Exclude them by their network namespace.
         let network = |pid: &dyn fmt::Display| fs::read_link(format!("/proc/{pid}/ns/net")).ok();
         let mut services = members::all();
-        services
-            .retain(|member| member.role != Role::Node && network(&member.pid) == network(&"self"));
+        services.retain(|member| {
+            member.role != ProcessRole::Node && network(&member.pid) == network(&"self")
+        });
 
         let mut chains = Vec::<Self>::new();
         for service in &services {
             let home = service
-                .launch
+                .process_spec
                 .option("--home", HOME_VARIABLE)
-                .and_then(|path| Home::new(Some(path.as_ref())).ok())
-                .filter(|home| home.is_marked() && service.directory.starts_with(home.path()));
+                .and_then(|path| ChainHome::new(Some(path.as_ref())).ok())
+                .filter(|home| {
+                    home.is_marked() && service.data_dir_or_home.starts_with(home.path())
+                });
             let chain = match home {
                 Some(home) => {
                     let services_in_home = services
                         .iter()
-                        .filter(|member| member.directory.starts_with(home.path()))
+                        .filter(|member| member.data_dir_or_home.starts_with(home.path()))
                         .cloned()
                         .collect();
                     Self::new(home.join("registry"), Some(home), services_in_home)
                 }
-                None if service.role == Role::Registry && service.directory.is_dir() => {
-                    Self::new(service.directory.clone(), None, vec![service.clone()])
+                None if service.role == ProcessRole::Registry
+                    && service.data_dir_or_home.is_dir() =>
+                {
+                    Self::new(
+                        service.data_dir_or_home.clone(),
+                        None,
+                        vec![service.clone()],
+                    )
                 }
                 None => continue,
             };
@@ -107,22 +116,22 @@ impl LocalChain {
     /// Lists the chains of containers, running or not. With `network`, lists only the chain on
     /// that Docker network.
     pub(crate) fn containers(network: Option<&str>) -> anyhow::Result<Vec<Self>> {
-        Ok(Containers::all()?
+        Ok(ComposeServices::all()?
             .into_iter()
-            .filter(|chain| network.is_none_or(|name| name == chain.network))
+            .filter(|chain| network.is_none_or(|name| name == chain.network_name))
             .map(|chain| Self {
-                registry: chain.registry,
-                gateway: chain.gateway,
-                deployment: Deployment::Docker(chain),
+                registry_address: chain.registry_address,
+                gateway_address: chain.gateway_address,
+                deployment: LocalChainDeployment::Docker(chain),
             })
             .collect())
     }
 
     /// Returns the chain of a home: its processes, or else the containers that were started from
     /// that home.
-    pub(crate) fn in_home(path: Option<&Path>, sources: &Sources) -> anyhow::Result<Self> {
-        let home = Home::new(path)?;
-        let members = members::of(&home);
+    pub(crate) fn in_home(path: Option<&Path>, sources: &SettingSources) -> anyhow::Result<Self> {
+        let home = ChainHome::new(path)?;
+        let members = members::of_home(&home);
 
         if members.is_empty() && home.join("docker").is_dir() {
             let network = Self::network_of(path, sources)?;
@@ -138,7 +147,7 @@ impl LocalChain {
     /// Returns the Docker network that the settings name, or that a home remembers.
     pub(crate) fn network_of(
         home: Option<&Path>,
-        sources: &Sources,
+        sources: &SettingSources,
     ) -> anyhow::Result<Option<String>> {
         let mut sources = sources.clone();
         SiteArgs {
@@ -167,35 +176,35 @@ impl LocalChain {
             .unwrap_or_else(|| Self::new(data_dir.to_owned(), None, Vec::new()))
     }
 
-    fn new(data_dir: PathBuf, home: Option<Home>, members: Vec<Member>) -> Self {
+    fn new(data_dir: PathBuf, home: Option<ChainHome>, members: Vec<ChainProcess>) -> Self {
         let [registry, gateway] =
-            Role::SERVICES.map(|role| members.iter().find(|member| member.role == role));
+            ProcessRole::SERVICES.map(|role| members.iter().find(|member| member.role == role));
 
         // A running service has its own address. For any other, fall back to the port saved in the
         // home, and for the gateway then to the port in the registry's options.
         let (registry_port, gateway_port) = home
             .as_ref()
-            .and_then(Home::description)
+            .and_then(ChainHome::description)
             .map(|saved| (saved.registry_port, saved.port))
             .unzip();
         let announced_gateway_port = || {
             registry?
-                .launch
+                .process_spec
                 .option("--gateway-port", "GATEWAY_PORT")?
                 .to_str()?
                 .parse()
                 .ok()
         };
-        let address = |member: Option<&Member>, port: Option<u16>| {
+        let address = |member: Option<&ChainProcess>, port: Option<u16>| {
             member
-                .map(|member| member.address)
+                .map(|member| member.service_address)
                 .or(port.map(|port| (DEFAULT_HOST, port).into()))
         };
 
         Self {
-            registry: address(registry, registry_port),
-            gateway: address(gateway, gateway_port.or_else(announced_gateway_port)),
-            deployment: Deployment::Processes {
+            registry_address: address(registry, registry_port),
+            gateway_address: address(gateway, gateway_port.or_else(announced_gateway_port)),
+            deployment: LocalChainDeployment::Processes {
                 data_dir,
                 home,
                 members,
@@ -203,64 +212,68 @@ impl LocalChain {
         }
     }
 
-    fn member(&self, role: Role) -> Option<&Member> {
+    fn member(&self, role: ProcessRole) -> Option<&ChainProcess> {
         match &self.deployment {
-            Deployment::Processes { members, .. } => {
+            LocalChainDeployment::Processes { members, .. } => {
                 members.iter().find(|member| member.role == role)
             }
-            Deployment::Docker(_) => None,
+            LocalChainDeployment::Docker(_) => None,
         }
     }
 
     /// Returns whether any part of the chain is running.
     pub(crate) fn is_running(&self) -> bool {
         match &self.deployment {
-            Deployment::Processes { members, .. } => !members.is_empty(),
-            Deployment::Docker(chain) => chain.registry.or(chain.gateway).is_some(),
+            LocalChainDeployment::Processes { members, .. } => !members.is_empty(),
+            LocalChainDeployment::Docker(chain) => {
+                chain.registry_address.or(chain.gateway_address).is_some()
+            }
         }
     }
 
     /// Returns whether the chain runs in containers on the default Docker network.
     pub(crate) fn is_default_network(&self) -> bool {
-        matches!(&self.deployment, Deployment::Docker(chain) if chain.network == DEFAULT_NETWORK)
+        matches!(&self.deployment, LocalChainDeployment::Docker(chain) if chain.network_name == DEFAULT_NETWORK)
     }
 
     /// Returns whether `axolotl up` started the chain with this settings file.
     pub(crate) fn remembers(&self, file: &Path) -> bool {
-        matches!(&self.deployment, Deployment::Processes { home: Some(home), .. } if site::remembers(home, file))
+        matches!(&self.deployment, LocalChainDeployment::Processes { home: Some(home), .. } if site::remembers(home, file))
     }
 
     /// Returns whether `axolotl up` started the chain, but not with this settings file.
     pub(crate) fn is_of_other_file(&self, file: &Path) -> bool {
         matches!(
             &self.deployment,
-            Deployment::Processes { home: Some(_), .. }
+            LocalChainDeployment::Processes { home: Some(_), .. }
         ) && !self.remembers(file)
     }
 
     /// Returns the file with the admin token, if the registry names one.
     pub(crate) fn admin_token_file(&self) -> Option<PathBuf> {
-        self.member(Role::Registry)?
-            .launch
+        self.member(ProcessRole::Registry)?
+            .process_spec
             .path("--admin-token-file", "ADMIN_TOKEN_FILE")
     }
 
     /// Returns the file with the CAs that the gateway trusts, if the gateway runs as a process and
     /// names such a file.
     pub(crate) fn ca_file(&self) -> Option<PathBuf> {
-        self.member(Role::Gateway)?.launch.path("--ca", "CA_FILE")
+        self.member(ProcessRole::Gateway)?
+            .process_spec
+            .path("--ca", "CA_FILE")
     }
 
     /// Returns the registry's data directory, unless that is in a container.
     pub(crate) fn data_dir(&self) -> Option<&Path> {
         match &self.deployment {
-            Deployment::Processes { data_dir, .. } => Some(data_dir),
-            Deployment::Docker(_) => None,
+            LocalChainDeployment::Processes { data_dir, .. } => Some(data_dir),
+            LocalChainDeployment::Docker(_) => None,
         }
     }
 
     /// Returns the error for a service that does not run.
-    pub(crate) fn stopped(&self, service: &str) -> anyhow::Error {
+    pub(crate) fn not_running_error(&self, service: &str) -> anyhow::Error {
         anyhow!(
             "no {service} that this user may call is running for {self}; start the chain (`axolotl up`), run this as its user, or \
              name another chain with --home, --docker or its URL"
@@ -268,45 +281,48 @@ impl LocalChain {
     }
 
     /// Returns a client with an operator's rights.
-    pub(crate) fn operator(&self) -> anyhow::Result<RegistryClient> {
-        let stopped = || self.stopped("registry");
+    pub(crate) fn operator_client(&self) -> anyhow::Result<RegistryClient> {
+        let stopped = || self.not_running_error("registry");
         match &self.deployment {
-            Deployment::Docker(chain) => docker::running::operator(
-                &format!("{}registry", chain.prefix),
-                chain.registry.ok_or_else(stopped)?,
+            LocalChainDeployment::Docker(chain) => docker::running::operator(
+                &format!("{}registry", chain.name_prefix),
+                chain.registry_address.ok_or_else(stopped)?,
             ),
-            Deployment::Processes { data_dir, .. } => match control_socket::find(data_dir) {
-                Ok(socket) => RegistryClient::on_socket(socket),
-                // Fall back to the registry's port, since some file systems do not support sockets.
-                Err(_) => client(self.member(Role::Registry).ok_or_else(stopped)?),
-            },
+            LocalChainDeployment::Processes { data_dir, .. } => {
+                match control_socket::find(data_dir) {
+                    Ok(socket) => RegistryClient::on_socket(socket),
+                    // Fall back to the registry's port, since some file systems do not support sockets.
+                    Err(_) => client(self.member(ProcessRole::Registry).ok_or_else(stopped)?),
+                }
+            }
         }
     }
 
     /// Returns a client for reading. It prefers the port that nodes use to the control socket, so
     /// that a status request reveals when that port is dead.
-    pub(crate) fn reader(&self) -> anyhow::Result<RegistryClient> {
-        match (self.member(Role::Registry), self.registry) {
-            (Some(registry), _) if registry.address.port() != 0 => client(registry),
+    pub(crate) fn read_client(&self) -> anyhow::Result<RegistryClient> {
+        match (self.member(ProcessRole::Registry), self.registry_address) {
+            (Some(registry), _) if registry.service_address.port() != 0 => client(registry),
             // The registry has crashed while other parts still run. Return a client anyway, so that
             // the command detects and reports the crash.
             (None, Some(address)) if self.data_dir().is_some() && self.is_running() => {
-                RegistryClient::new(format!("http://{address}").parse()?, Trust::System, None)
+                RegistryClient::new(format!("http://{address}").parse()?, TlsTrust::System, None)
             }
-            _ => self.operator(),
+            _ => self.operator_client(),
         }
     }
 
     /// Returns the gateway's URL, and the file with its token.
     pub(crate) fn endpoint(&self) -> anyhow::Result<(String, Option<PathBuf>)> {
         let address = self
-            .gateway
+            .gateway_address
             .filter(|_| self.is_running())
-            .ok_or_else(|| self.stopped("gateway"))?;
+            .ok_or_else(|| self.not_running_error("gateway"))?;
 
         let (certificate, token) = match &self.deployment {
-            Deployment::Docker(chain) => {
-                let variables = docker::client::variables(&format!("{}gateway", chain.prefix))?;
+            LocalChainDeployment::Docker(chain) => {
+                let variables =
+                    docker::client::variables(&format!("{}gateway", chain.name_prefix))?;
                 let file = |name| {
                     variables
                         .get(name)
@@ -318,8 +334,12 @@ impl LocalChain {
                     file("GATEWAY_TOKEN_FILE").or_else(|| file("RPC_TOKEN_FILE")),
                 )
             }
-            Deployment::Processes { .. } => {
-                let file = |flag, name| self.member(Role::Gateway)?.launch.path(flag, name);
+            LocalChainDeployment::Processes { .. } => {
+                let file = |flag, name| {
+                    self.member(ProcessRole::Gateway)?
+                        .process_spec
+                        .path(flag, name)
+                };
                 (
                     file("--tls-cert-file", "TLS_CERT_FILE"),
                     file("--token-file", "GATEWAY_TOKEN_FILE"),
@@ -339,35 +359,40 @@ impl LocalChain {
     }
 
     /// Returns the log of `registry`, `gateway`, `supervisor` or a node, if it is on this machine.
-    pub(crate) fn log(&self, name: &str) -> Option<Log> {
+    pub(crate) fn log(&self, name: &str) -> Option<LogLocation> {
         let (data_dir, home) = match &self.deployment {
-            Deployment::Docker(chain) => {
-                return Some(Log::Container {
-                    name: format!("{}{name}", chain.prefix),
+            LocalChainDeployment::Docker(chain) => {
+                return Some(LogLocation::Container {
+                    name: format!("{}{name}", chain.name_prefix),
                 });
             }
-            Deployment::Processes { data_dir, home, .. } => (data_dir, home.as_ref()),
+            LocalChainDeployment::Processes { data_dir, home, .. } => (data_dir, home.as_ref()),
         };
 
         let is_systemd_unit = data_dir.starts_with(SERVICE_DIRECTORY)
-            && Role::SERVICES.iter().any(|role| role.to_string() == name);
+            && ProcessRole::SERVICES
+                .iter()
+                .any(|role| role.to_string() == name);
         if is_systemd_unit {
-            return Some(Log::Unit {
+            return Some(LogLocation::Unit {
                 name: format!("axolotl-{name}"),
             });
         }
 
         let nodes_dir = self
-            .member(Role::Registry)
-            .and_then(|registry| registry.launch.path("--nodes-dir", "NODES_DIR"))
-            .unwrap_or_else(|| home.map_or(data_dir.as_path(), Home::path).join("nodes"));
+            .member(ProcessRole::Registry)
+            .and_then(|registry| registry.process_spec.path("--nodes-dir", "NODES_DIR"))
+            .unwrap_or_else(|| {
+                home.map_or(data_dir.as_path(), ChainHome::path)
+                    .join("nodes")
+            });
         let service_log = home.map(|home| home.join(&format!("{name}.log")));
         let node_log = nodes_dir.join(name).join("log/node.log");
         service_log
             .into_iter()
             .chain([node_log])
             .find(|file| file.is_file())
-            .map(Log::File)
+            .map(LogLocation::File)
     }
 }
 
@@ -375,38 +400,38 @@ impl LocalChain {
 impl fmt::Display for LocalChain {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.deployment {
-            Deployment::Processes {
+            LocalChainDeployment::Processes {
                 home: Some(home), ..
             } => write!(f, "--home {}", home.quoted()),
-            Deployment::Processes { data_dir, .. } => {
+            LocalChainDeployment::Processes { data_dir, .. } => {
                 write!(f, "--data-dir {}", quoted(&data_dir.to_string_lossy()))
             }
-            Deployment::Docker(chain) => {
-                write!(f, "--docker, with DOCKER_NETWORK={}", chain.network)
+            LocalChainDeployment::Docker(chain) => {
+                write!(f, "--docker, with DOCKER_NETWORK={}", chain.network_name)
             }
         }
     }
 }
 
 /// Returns a client of a registry's port, with its admin token once there is one.
-pub(crate) fn client(registry: &Member) -> anyhow::Result<RegistryClient> {
+pub(crate) fn client(registry: &ChainProcess) -> anyhow::Result<RegistryClient> {
     let file = registry
-        .launch
+        .process_spec
         .path("--admin-token-file", "ADMIN_TOKEN_FILE")
-        .unwrap_or_else(|| registry.directory.join("admin_token"));
+        .unwrap_or_else(|| registry.data_dir_or_home.join("admin_token"));
     let token = file
         .is_file()
         .then(|| read_token("the admin token", &file))
         .transpose()?;
 
-    let url = format!("http://{}", registry.address)
+    let url = format!("http://{}", registry.service_address)
         .parse()
         .context("the registry's address")?;
-    RegistryClient::new(url, Trust::System, token)
+    RegistryClient::new(url, TlsTrust::System, token)
 }
 
 /// Sends a registry a command without parameters.
-pub(crate) async fn command(registry: &Member, path: &str) -> anyhow::Result<()> {
+pub(crate) async fn command(registry: &ChainProcess, path: &str) -> anyhow::Result<()> {
     client(registry)?
         .command(reqwest::Method::POST, path, Some(serde_json::json!({})))
         .await
@@ -419,14 +444,15 @@ pub(crate) fn unsupervised_home(
 ) -> Option<String> {
     let home = members::all()
         .into_iter()
-        .filter(|member| member.role == Role::Registry)
-        .filter_map(|registry| registry.launch.option("--home", HOME_VARIABLE))
-        .filter_map(|path| Home::new(Some(path.as_ref())).ok())
+        .filter(|member| member.role == ProcessRole::Registry)
+        .filter_map(|registry| registry.process_spec.option("--home", HOME_VARIABLE))
+        .filter_map(|path| ChainHome::new(Some(path.as_ref())).ok())
         .find(|home| {
             home.genesis()
                 .is_some_and(|genesis| Some(genesis.hash()) == status.genesis_hash)
         })?;
 
-    let is_unsupervised = home.is_marked() && members::find(&home, Role::Supervisor).is_none();
+    let is_unsupervised =
+        home.is_marked() && members::find(&home, ProcessRole::Supervisor).is_none();
     is_unsupervised.then(|| home.quoted())
 }

@@ -8,22 +8,22 @@ use std::path::PathBuf;
 use anyhow::bail;
 use axolotl_client::{
     http::rpc_client,
-    json_rpc::JsonRpc,
+    json_rpc::JsonRpcClient,
     options::{
         CALL_TIMEOUT, EndpointArgs, RegistryArgs, RpcArgs, WHICH_CHAIN, check_url, read_token,
     },
-    output::Usage,
+    output::UsageError,
     registry::RegistryClient,
 };
 use axolotl_service::{
-    http_client::Trust, registry_urls, rpc_access::read_client_token, url_secrets,
+    http_client::TlsTrust, registry_urls, rpc_access::read_client_token, url_secrets,
 };
 
-use axolotl_settings::{Role, Source, Sources, Value};
+use axolotl_settings::{Role, SettingSource, SettingSources, SettingValue};
 use clap::Args;
 
+use self::search::ChainSearch;
 pub(crate) use self::search::PLAYBOOK_SITE;
-use self::search::Search;
 use crate::local::LocalChain;
 
 /// The error message for a combination of flags that may name different chains.
@@ -45,7 +45,7 @@ pub struct ChainArgs {
 
 /// What a command needs of its chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Purpose {
+pub(crate) enum ChainSearchPurpose {
     /// JSON-RPC; by default at port 8545.
     Rpc,
     /// Read access to the registry; by default at port 9090.
@@ -56,7 +56,7 @@ pub(crate) enum Purpose {
     Operate,
 }
 
-impl Purpose {
+impl ChainSearchPurpose {
     fn needs_rights(self) -> bool {
         matches!(self, Self::Backup | Self::Operate)
     }
@@ -76,27 +76,27 @@ impl Purpose {
 
     /// Returns the port of the service that the command calls, and then the other service's port.
     fn ports(self, chain: &LocalChain) -> [Option<u16>; 2] {
-        self.order(chain.registry, chain.gateway)
+        self.order(chain.registry_address, chain.gateway_address)
             .map(|address| Some(address?.port()))
     }
 }
 
 /// A chain that was found.
 #[derive(Debug)]
-pub(crate) enum Target {
+pub(crate) enum LocatedChain {
     /// A chain that is known only by a URL, or by the URLs of its registry's replicas.
     Url { url: String },
     /// A chain on this machine.
     Local(Box<LocalChain>),
 }
 
-impl From<LocalChain> for Target {
+impl From<LocalChain> for LocatedChain {
     fn from(chain: LocalChain) -> Self {
         Self::Local(chain.into())
     }
 }
 
-impl std::fmt::Display for Target {
+impl std::fmt::Display for LocatedChain {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Url { url } => {
@@ -110,11 +110,11 @@ impl std::fmt::Display for Target {
 
 impl ChainArgs {
     /// Builds the arguments from the settings, for a command that lacks some of these flags.
-    pub(crate) fn of_settings(sources: &Sources) -> Self {
+    pub(crate) fn of_settings(sources: &SettingSources) -> Self {
         let path = |name| {
             sources
                 .get(Role::Client, name)
-                .map(|value| PathBuf::from(sources.original(name, &value.text)))
+                .map(|value| PathBuf::from(sources.original_bytes(name, &value.text)))
         };
         let mut args = Self {
             admin_token_file: path("ADMIN_TOKEN_FILE"),
@@ -125,43 +125,47 @@ impl ChainArgs {
     }
 
     /// Finds the chain: in `--data-dir` if that is given, and otherwise by a search.
-    pub(crate) fn find(&self, sources: &Sources, purpose: Purpose) -> anyhow::Result<Target> {
+    pub(crate) fn find(
+        &self,
+        sources: &SettingSources,
+        purpose: ChainSearchPurpose,
+    ) -> anyhow::Result<LocatedChain> {
         let Some(directory) = &self.data_dir else {
-            let search = Search {
-                sources,
-                local: &self.registry.local,
+            let search = ChainSearch {
+                setting_sources: sources,
+                local_args: &self.registry.local,
                 purpose,
             };
             return search.run();
         };
 
-        let is_named_twice = purpose != Purpose::Backup
+        let is_named_twice = purpose != ChainSearchPurpose::Backup
             && (is_flag(sources, "AXOLOTL_HOME") || is_flag(sources, "AXOLOTL_REGISTRY"));
         if is_named_twice {
-            bail!(Usage(NAMED_TWICE.to_owned()));
+            bail!(UsageError(NAMED_TWICE.to_owned()));
         }
         Ok(LocalChain::in_data_dir(directory).into())
     }
 
     /// Returns the gateway's URL if the settings file names only a gateway, as the file of a
     /// consortium member's site does.
-    pub(crate) fn lone_gateway(&self, sources: &Sources) -> Option<String> {
-        let search = Search {
-            sources,
-            local: &self.registry.local,
-            purpose: Purpose::Read,
+    pub(crate) fn lone_gateway(&self, sources: &SettingSources) -> Option<String> {
+        let search = ChainSearch {
+            setting_sources: sources,
+            local_args: &self.registry.local,
+            purpose: ChainSearchPurpose::Read,
         };
         search.lone_gateway()
     }
 
     /// Returns a registry client with an operator's rights.
-    pub(crate) fn operator(&self, target: &Target) -> anyhow::Result<RegistryClient> {
+    pub(crate) fn operator(&self, target: &LocatedChain) -> anyhow::Result<RegistryClient> {
         match (target, &self.admin_token_file) {
-            (Target::Local(chain), _) => chain.operator(),
-            (Target::Url { url }, Some(file)) => self
+            (LocatedChain::Local(chain), _) => chain.operator_client(),
+            (LocatedChain::Url { url }, Some(file)) => self
                 .registry
                 .client(url, Some(read_token("--admin-token-file", file)?)),
-            (Target::Url { .. }, None) => bail!(Usage(format!(
+            (LocatedChain::Url { .. }, None) => bail!(UsageError(format!(
                 "the registry at {target} needs --admin-token-file; if it should run on this machine, start it, or name it \
                  with --home, --docker or --data-dir"
             ))),
@@ -171,8 +175,8 @@ impl ChainArgs {
     /// Returns a registry client for reading.
     pub(crate) fn reader(
         &self,
-        target: &Target,
-        sources: &Sources,
+        target: &LocatedChain,
+        sources: &SettingSources,
     ) -> anyhow::Result<RegistryClient> {
         let has_read_token_file = || {
             self.registry
@@ -181,11 +185,13 @@ impl ChainArgs {
                 .is_some_and(|file| file.exists())
         };
         let url = match target {
-            Target::Local(chain) => match chain.registry.filter(|_| chain.is_running()) {
-                Some(address) if has_read_token_file() => &format!("http://{address}"),
-                _ => return chain.reader(),
-            },
-            Target::Url { url } => url,
+            LocatedChain::Local(chain) => {
+                match chain.registry_address.filter(|_| chain.is_running()) {
+                    Some(address) if has_read_token_file() => &format!("http://{address}"),
+                    _ => return chain.read_client(),
+                }
+            }
+            LocatedChain::Url { url } => url,
         };
 
         // An admin token from a variable or the settings file belongs to one chain. Do not send it
@@ -208,22 +214,22 @@ impl ChainArgs {
 ///
 /// # Errors
 /// When the chain is ambiguous or stopped, or a URL or file is invalid.
-pub fn registry(args: &RegistryArgs, sources: &Sources) -> anyhow::Result<RegistryClient> {
+pub fn registry(args: &RegistryArgs, sources: &SettingSources) -> anyhow::Result<RegistryClient> {
     let args = ChainArgs {
         registry: args.clone(),
         ..ChainArgs::of_settings(sources)
     };
-    args.reader(&args.find(sources, Purpose::Read)?, sources)
+    args.reader(&args.find(sources, ChainSearchPurpose::Read)?, sources)
 }
 
 /// Returns a client of the chain's JSON-RPC.
-pub(crate) fn rpc(args: &RpcArgs, sources: &Sources) -> anyhow::Result<JsonRpc> {
+pub(crate) fn rpc(args: &RpcArgs, sources: &SettingSources) -> anyhow::Result<JsonRpcClient> {
     check_url("--rpc", &args.endpoint.rpc)?;
 
-    let search = Search {
-        sources,
-        local: &args.local,
-        purpose: Purpose::Rpc,
+    let search = ChainSearch {
+        setting_sources: sources,
+        local_args: &args.local,
+        purpose: ChainSearchPurpose::Rpc,
     };
     let target = search.run()?;
     rpc_at(&target, &args.endpoint, sources)
@@ -231,13 +237,13 @@ pub(crate) fn rpc(args: &RpcArgs, sources: &Sources) -> anyhow::Result<JsonRpc> 
 
 /// Returns a JSON-RPC client of a chain that was already found.
 pub(crate) fn rpc_at(
-    target: &Target,
+    target: &LocatedChain,
     args: &EndpointArgs,
-    sources: &Sources,
-) -> anyhow::Result<JsonRpc> {
+    sources: &SettingSources,
+) -> anyhow::Result<JsonRpcClient> {
     let (url, chain_token_file) = match target {
-        Target::Url { url } => (url.clone(), None),
-        Target::Local(chain) => chain.endpoint()?,
+        LocatedChain::Url { url } => (url.clone(), None),
+        LocatedChain::Local(chain) => chain.endpoint()?,
     };
 
     // Only a flag or variable overrides the local chain's token. In a chain's settings file,
@@ -260,26 +266,26 @@ pub(crate) fn rpc_at(
 
 /// Returns the CAs to trust for JSON-RPC: the system's, plus `CA_FILE` or else a local chain's CA.
 /// An unusable file is ignored, because `CA_FILE` is often meant only for the registry.
-pub(crate) fn rpc_trust(target: &Target, sources: &Sources) -> Trust {
+pub(crate) fn rpc_trust(target: &LocatedChain, sources: &SettingSources) -> TlsTrust {
     sources
         .get(Role::Client, "CA_FILE")
-        .map(|value| PathBuf::from(sources.original("CA_FILE", &value.text)))
+        .map(|value| PathBuf::from(sources.original_bytes("CA_FILE", &value.text)))
         .or_else(|| match target {
-            Target::Local(chain) => chain.ca_file(),
-            Target::Url { .. } => None,
+            LocatedChain::Local(chain) => chain.ca_file(),
+            LocatedChain::Url { .. } => None,
         })
         .filter(|file| file.is_file())
-        .and_then(|file| Trust::from_file(&file, |_| None).ok())
-        .map_or(Trust::System, Trust::with_system)
+        .and_then(|file| TlsTrust::from_file(&file, |_| None).ok())
+        .map_or(TlsTrust::System, TlsTrust::with_system)
 }
 
 /// Returns whether a setting was given as a flag.
-pub(crate) fn is_flag(sources: &Sources, name: &str) -> bool {
+pub(crate) fn is_flag(sources: &SettingSources, name: &str) -> bool {
     sources
         .get(Role::Client, name)
-        .is_some_and(|value| value.source == Source::Flag)
+        .is_some_and(|value| value.source == SettingSource::Flag)
 }
 
-fn is_in_file(value: &Value) -> bool {
-    matches!(value.source, Source::File { .. })
+fn is_in_file(value: &SettingValue) -> bool {
+    matches!(value.source, SettingSource::File { .. })
 }

@@ -8,10 +8,10 @@ use axolotl_service::{
     control_socket::{self, LOG_LEVEL},
     http_client::builder,
 };
-use axolotl_settings::Sources;
+use axolotl_settings::SettingSources;
 use clap::Args;
 
-use crate::locate::{ChainArgs, Purpose, Target};
+use crate::locate::{ChainArgs, ChainSearchPurpose, LocatedChain};
 
 /// How long to wait for the process to respond.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -31,7 +31,7 @@ pub struct LogLevelArgs {
 ///
 /// # Errors
 /// When no process answers there, or it refuses the filter.
-pub async fn run(args: LogLevelArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
+pub async fn run(args: LogLevelArgs, sources: &SettingSources) -> anyhow::Result<ExitCode> {
     let mut data_dir = args.data_dir;
     let is_default_dir = sources
         .get(axolotl_settings::Role::Client, "DATA_DIR")
@@ -40,8 +40,8 @@ pub async fn run(args: LogLevelArgs, sources: &Sources) -> anyhow::Result<ExitCo
     // If the default directory does not exist, use the registry of this machine's chain.
     if is_default_dir
         && !data_dir.exists()
-        && let Target::Local(chain) =
-            ChainArgs::of_settings(sources).find(sources, Purpose::Operate)?
+        && let LocatedChain::Local(chain) =
+            ChainArgs::of_settings(sources).find(sources, ChainSearchPurpose::Operate)?
         && let Some(found) = chain.data_dir()
     {
         found.clone_into(&mut data_dir);

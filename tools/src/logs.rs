@@ -13,14 +13,14 @@ use std::{
 use anyhow::{Context, bail, ensure};
 use axolotl_client::{output, registry::RegistryClient};
 use axolotl_common::{NodeId, registry_api::Event};
-use axolotl_settings::Sources;
+use axolotl_settings::SettingSources;
 use clap::Args;
 use serde_json::json;
 use tokio::time::timeout;
 
 use crate::{
-    local::Log,
-    locate::{ChainArgs, Purpose, Target},
+    local::LogLocation,
+    locate::{ChainArgs, ChainSearchPurpose, LocatedChain},
 };
 
 /// The event stream does not mark the end of the stored events. They count as read once the newest
@@ -66,9 +66,9 @@ impl LogsArgs {
 ///
 /// # Errors
 /// When the chain has no such node, or its log cannot be read.
-pub async fn run(args: LogsArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
-    let target = args.chain.find(sources, Purpose::Operate)?;
-    if let Target::Local(chain) = &target
+pub async fn run(args: LogsArgs, sources: &SettingSources) -> anyhow::Result<ExitCode> {
+    let target = args.chain.find(sources, ChainSearchPurpose::Operate)?;
+    if let LocatedChain::Local(chain) = &target
         && let Some(log) = chain.log(args.node.as_str())
     {
         print_local_log(&args, log)?;
@@ -79,11 +79,11 @@ pub async fn run(args: LogsArgs, sources: &Sources) -> anyhow::Result<ExitCode> 
 }
 
 /// Prints a log of this machine by running `tail`, `docker logs` or `journalctl`.
-fn print_local_log(args: &LogsArgs, log: Log) -> anyhow::Result<()> {
+fn print_local_log(args: &LogsArgs, log: LogLocation) -> anyhow::Result<()> {
     let (program, options, follow_flag, name) = match log {
-        Log::File(path) => ("tail", &["-n"][..], "-F", path.into_os_string()),
-        Log::Container { name } => ("docker", &["logs", "--tail"][..], "-f", name.into()),
-        Log::Unit { name } => (
+        LogLocation::File(path) => ("tail", &["-n"][..], "-F", path.into_os_string()),
+        LogLocation::Container { name } => ("docker", &["logs", "--tail"][..], "-f", name.into()),
+        LogLocation::Unit { name } => (
             "journalctl",
             &["--no-pager", "--output=cat", "-n"][..],
             "-f",
@@ -133,7 +133,7 @@ async fn print_registry_events(args: &LogsArgs, registry: &RegistryClient) -> an
         .recent_decisions
         .first()
         .map_or(0, |newest| newest.id);
-    let mut stream = EventStream {
+    let mut stream = RegistryEventStream {
         response: registry.get("/events").await?,
         buffer: VecDeque::new(),
     };
@@ -179,12 +179,12 @@ async fn print_registry_events(args: &LogsArgs, registry: &RegistryClient) -> an
 }
 
 /// The server-sent events of a registry.
-struct EventStream {
+struct RegistryEventStream {
     response: reqwest::Response,
     buffer: VecDeque<u8>,
 }
 
-impl EventStream {
+impl RegistryEventStream {
     /// Returns the next event, or `None` if nothing arrives for `max_silence`.
     async fn next(&mut self, max_silence: Duration) -> anyhow::Result<Option<Event>> {
         loop {

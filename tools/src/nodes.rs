@@ -4,23 +4,23 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use axolotl_client::{
-    json_rpc::JsonRpc,
+    json_rpc::JsonRpcClient,
     options::{EndpointArgs, OutputArgs, advise, check_url},
     output::{self, Colour, ColourArgs},
-    registry::url_of,
+    registry::rpc_url_of,
     table::{self, Cell, plain},
 };
 use axolotl_common::{
     Member, PublicKey,
     registry_api::{NodeSelfStatus, NodeStatus},
 };
-use axolotl_settings::Sources;
+use axolotl_settings::SettingSources;
 use clap::Args;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::{
-    locate::{self, ChainArgs, Purpose, Target},
+    locate::{self, ChainArgs, ChainSearchPurpose, LocatedChain},
     operate::{VerbArgs, nodes::NodesCommand},
     status,
 };
@@ -52,20 +52,20 @@ pub(super) struct Membership {
 ///
 /// # Errors
 /// When the node cannot be asked, or is no Axolotl node.
-pub(super) async fn view(node: &JsonRpc) -> anyhow::Result<(NodeSelfStatus, Membership)> {
+pub(super) async fn view(node: &JsonRpcClient) -> anyhow::Result<(NodeSelfStatus, Membership)> {
     let status = node
         .call("axolotl_status", json!([]))
         .await
         .map_err(advise)?;
     let status = serde_json::from_value(status)
-        .with_context(|| format!("cannot parse the status of {}", node.name()))?;
+        .with_context(|| format!("cannot parse the status of {}", node.redacted_url()))?;
 
     let membership = node
         .call("axolotl_getMembership", json!([]))
         .await
         .map_err(advise)?;
     let membership = serde_json::from_value(membership)
-        .with_context(|| format!("cannot parse the membership of {}", node.name()))?;
+        .with_context(|| format!("cannot parse the membership of {}", node.redacted_url()))?;
     Ok((status, membership))
 }
 
@@ -73,23 +73,23 @@ pub(super) async fn view(node: &JsonRpc) -> anyhow::Result<(NodeSelfStatus, Memb
 ///
 /// # Errors
 /// When neither the registry nor the node can be asked.
-pub async fn run(args: NodesArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
+pub async fn run(args: NodesArgs, sources: &SettingSources) -> anyhow::Result<ExitCode> {
     if let Some(command) = args.command {
         return command.run(sources).await;
     }
 
     check_url("--rpc", &args.rpc.rpc)?;
-    let target = args.chain.find(sources, Purpose::Read)?;
+    let target = args.chain.find(sources, ChainSearchPurpose::Read)?;
     // A local chain whose registry is stopped is no error yet: a node may still answer.
     let registry_status = match (args.chain.reader(&target, sources), &target) {
-        (Err(stopped), Target::Local(_)) => Err(stopped),
+        (Err(stopped), LocatedChain::Local(_)) => Err(stopped),
         (registry, _) => registry?.status().await,
     };
     let colours = args.colour.on();
 
     let registry_error = match registry_status {
         Ok(status) => {
-            let nodes = status::in_order(&status);
+            let nodes = status::nodes_by_number(&status);
             if args.output.json {
                 let nodes: Vec<Value> = nodes.iter().map(|node| registered_json(node)).collect();
                 output::print_json(&json!({ "source": "registry", "nodes": nodes }))?;
@@ -105,22 +105,26 @@ pub async fn run(args: NodesArgs, sources: &Sources) -> anyhow::Result<ExitCode>
 
     // Without a registry, show what one node sees.
     let node = match &target {
-        Target::Local(chain)
-            if chain.gateway.is_some()
+        LocatedChain::Local(chain)
+            if chain.gateway_address.is_some()
                 && sources
                     .get(axolotl_settings::Role::Client, "AXOLOTL_RPC")
                     .is_none() =>
         {
             locate::rpc_at(&target, &args.rpc, sources)
         }
-        _ => locate::rpc_at(&args.chain.find(sources, Purpose::Rpc)?, &args.rpc, sources),
+        _ => locate::rpc_at(
+            &args.chain.find(sources, ChainSearchPurpose::Rpc)?,
+            &args.rpc,
+            sources,
+        ),
     };
     let nothing_reachable = || format!("{registry_error:#}\nNo node is reachable either");
     let node = node.with_context(nothing_reachable)?;
     let (node_status, membership) = view(&node).await.with_context(nothing_reachable)?;
     output::note(&format!(
         "No registry is reachable at {target}; this is what the node at {} sees.",
-        node.name()
+        node.redacted_url()
     ));
 
     let rows = seen_by(&node_status, &membership);
@@ -212,7 +216,7 @@ fn seen_by(
 fn registered_json(node: &NodeStatus) -> Value {
     json!({
         "id": node.id, "peer_id": node.peer_id, "state": node.state, "role": node.role,
-        "height": node.height, "rpc_url": url_of(node), "voting": node.voting, "symptom": node.voting_fault,
+        "height": node.height, "rpc_url": rpc_url_of(node), "voting": node.voting, "symptom": node.voting_fault,
         "proposal_faults": node.block_proposal_faults,
     })
 }
@@ -221,14 +225,14 @@ fn registered_row(node: &NodeStatus) -> [Cell; 6] {
     let role = if node.is_leader {
         "leader"
     } else {
-        status::role(node.role)
+        status::role_name(node.role)
     };
     [
         plain(node.id.to_string()),
         status::state_cell(node),
         plain(role),
         plain(node.height.to_string()),
-        plain(url_of(node)),
+        plain(rpc_url_of(node)),
         plain(node.peer_id.clone()),
     ]
 }

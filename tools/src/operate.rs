@@ -21,17 +21,17 @@ use std::{
 use anyhow::{bail, ensure};
 use axolotl_client::{
     options::{self, OutputArgs},
-    output::{self, Usage},
+    output::{self, UsageError},
     registry::{RegistryClient, RegistryRefusal},
 };
 use axolotl_common::registry_api::{Notice, StatusResponse};
-use axolotl_settings::Sources;
+use axolotl_settings::SettingSources;
 use clap::Args;
 use serde::Serialize;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use crate::locate::{ChainArgs, Purpose, Target};
+use crate::locate::{ChainArgs, ChainSearchPurpose, LocatedChain};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a change may take to reach every node. A slower node has failed, or is cut off.
@@ -49,9 +49,12 @@ pub struct ViewArgs {
 }
 
 impl ViewArgs {
-    async fn status(&self, sources: &Sources) -> anyhow::Result<StatusResponse> {
+    async fn status(&self, sources: &SettingSources) -> anyhow::Result<StatusResponse> {
         self.chain
-            .reader(&self.chain.find(sources, Purpose::Operate)?, sources)?
+            .reader(
+                &self.chain.find(sources, ChainSearchPurpose::Operate)?,
+                sources,
+            )?
             .status()
             .await
     }
@@ -66,7 +69,7 @@ pub struct VerbArgs {
     #[arg(long)]
     no_wait: bool,
     /// Exit with 1 if the result is not in force after this long. The registry continues.
-    #[arg(long, default_value = "10m", value_parser = options::time, value_name = "TIME")]
+    #[arg(long, default_value = "10m", value_parser = options::parse_duration, value_name = "TIME")]
     timeout: Duration,
     /// Do not ask before an irreversible step.
     #[arg(short, long)]
@@ -76,7 +79,7 @@ pub struct VerbArgs {
 /// How far a change has progressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-enum Stage {
+enum ChangeStage {
     Accepted,
     Pending,
     Done,
@@ -84,30 +87,30 @@ enum Stage {
 }
 
 /// The stage of a change, with an explanation for the operator.
-struct Progress {
-    stage: Stage,
-    detail: String,
+struct ChangeProgress {
+    stage: ChangeStage,
+    explanation: String,
 }
 
-impl Progress {
+impl ChangeProgress {
     fn pending(detail: String) -> Self {
         Self {
-            stage: Stage::Pending,
-            detail,
+            stage: ChangeStage::Pending,
+            explanation: detail,
         }
     }
 
     fn done(detail: String) -> Self {
         Self {
-            stage: Stage::Done,
-            detail,
+            stage: ChangeStage::Done,
+            explanation: detail,
         }
     }
 
     fn failed(detail: String) -> Self {
         Self {
-            stage: Stage::Failed,
-            detail,
+            stage: ChangeStage::Failed,
+            explanation: detail,
         }
     }
 }
@@ -127,25 +130,25 @@ async fn await_nodes(registry: &RegistryClient, mut status: StatusResponse) -> S
 }
 
 /// A command that changes a chain, with the chain and an operator's client of its registry.
-struct Operation<'a> {
+struct ChainOperation<'a> {
     args: &'a VerbArgs,
-    target: Target,
+    chain: LocatedChain,
     registry: RegistryClient,
 }
 
-impl<'a> Operation<'a> {
-    fn new(args: &'a VerbArgs, sources: &Sources) -> anyhow::Result<Self> {
-        let target = args.view.chain.find(sources, Purpose::Operate)?;
+impl<'a> ChainOperation<'a> {
+    fn new(args: &'a VerbArgs, sources: &SettingSources) -> anyhow::Result<Self> {
+        let target = args.view.chain.find(sources, ChainSearchPurpose::Operate)?;
         Ok(Self {
             args,
             registry: args.view.chain.operator(&target)?,
-            target,
+            chain: target,
         })
     }
 
     /// Prints an irreversible consequence, and asks for confirmation unless `--yes` was given.
     fn confirm(&self, consequence: &str) -> anyhow::Result<()> {
-        output::note(&format!("{consequence}\nChain: {}", self.target));
+        output::note(&format!("{consequence}\nChain: {}", self.chain));
         if self.args.yes {
             return Ok(());
         }
@@ -156,17 +159,20 @@ impl<'a> Operation<'a> {
     async fn finish(
         &self,
         decisions: &[Notice],
-        progress: impl Fn(&StatusResponse) -> Progress,
+        progress: impl Fn(&StatusResponse) -> ChangeProgress,
     ) -> anyhow::Result<ExitCode> {
         let is_json = self.args.view.output.json;
         if !is_json {
             output::print(&messages(decisions))?;
         }
 
-        let Progress { stage, detail } = if self.args.no_wait {
-            Progress {
-                stage: Stage::Accepted,
-                detail: String::new(),
+        let ChangeProgress {
+            stage,
+            explanation: detail,
+        } = if self.args.no_wait {
+            ChangeProgress {
+                stage: ChangeStage::Accepted,
+                explanation: String::new(),
             }
         } else {
             self.watch(progress).await
@@ -176,21 +182,21 @@ impl<'a> Operation<'a> {
             print_result(stage, &detail, decisions)?;
         }
         match stage {
-            Stage::Failed => bail!(detail),
-            Stage::Pending => bail!(
+            ChangeStage::Failed => bail!(detail),
+            ChangeStage::Pending => bail!(
                 "not confirmed in force: {detail}\nThe request stands and may still take effect; `axolotl status` shows its progress"
             ),
-            Stage::Done if !is_json => {
+            ChangeStage::Done if !is_json => {
                 output::print(&format!("Done: {detail}\n"))?;
             }
-            Stage::Done | Stage::Accepted => {}
+            ChangeStage::Done | ChangeStage::Accepted => {}
         }
         Ok(ExitCode::SUCCESS)
     }
 
     /// Polls until the change is done or has failed, or the time is up. A restart or failover of
     /// the registry does not end the wait.
-    async fn watch(&self, progress: impl Fn(&StatusResponse) -> Progress) -> Progress {
+    async fn watch(&self, progress: impl Fn(&StatusResponse) -> ChangeProgress) -> ChangeProgress {
         let started_at = Instant::now();
         let mut last_printed_line = String::new();
         let mut next_print_at = started_at;
@@ -200,23 +206,25 @@ impl<'a> Operation<'a> {
                 Ok(status) => {
                     let current = progress(&status);
                     match current.stage {
-                        Stage::Pending => with_blocker_or_next_step(current.detail, &status),
-                        Stage::Done => {
+                        ChangeStage::Pending => {
+                            with_blocker_or_next_step(current.explanation, &status)
+                        }
+                        ChangeStage::Done => {
                             await_nodes(&self.registry, status).await;
                             return current;
                         }
-                        Stage::Accepted | Stage::Failed => return current,
+                        ChangeStage::Accepted | ChangeStage::Failed => return current,
                     }
                 }
                 // Waiting does not help if the registry rejects the token.
                 Err(error) if is_unauthorized(&error) => {
-                    return Progress::pending(error.to_string());
+                    return ChangeProgress::pending(error.to_string());
                 }
                 Err(error) => error.to_string().lines().take(1).collect(),
             };
 
             if started_at.elapsed() >= self.args.timeout {
-                return Progress::pending(line);
+                return ChangeProgress::pending(line);
             }
 
             if line != last_printed_line && Instant::now() >= next_print_at {
@@ -245,7 +253,7 @@ fn is_unauthorized(error: &anyhow::Error) -> bool {
 }
 
 /// Prints the document of `--json`.
-fn print_result(stage: Stage, detail: &str, decisions: &[Notice]) -> anyhow::Result<()> {
+fn print_result(stage: ChangeStage, detail: &str, decisions: &[Notice]) -> anyhow::Result<()> {
     output::print_json(&json!({ "state": stage, "detail": detail, "decisions": decisions }))?;
     Ok(())
 }
@@ -255,7 +263,7 @@ fn print_result(stage: Stage, detail: &str, decisions: &[Notice]) -> anyhow::Res
 pub(crate) fn ask(question: &str, flag: &str) -> anyhow::Result<()> {
     ensure!(
         io::stdin().is_terminal(),
-        Usage(format!("nothing was changed; confirm with {flag}"))
+        UsageError(format!("nothing was changed; confirm with {flag}"))
     );
 
     write!(io::stderr(), "{question} [y/N] ")?;
@@ -277,7 +285,7 @@ pub(crate) fn messages(decisions: &[Notice]) -> String {
 }
 
 /// Posts a command once, and returns the registry's decision.
-pub(crate) async fn decide(
+pub(crate) async fn post_command(
     registry: &RegistryClient,
     path: &str,
     body: Option<serde_json::Value>,

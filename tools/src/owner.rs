@@ -16,19 +16,19 @@ use axolotl_common::{
     registry_api::{EndorsementRequest, Notice},
 };
 use axolotl_genesis::{read_node_key, read_validator};
-use axolotl_settings::Sources;
+use axolotl_settings::SettingSources;
 use clap::{Args, Subcommand};
 
 use serde_json::json;
 
 use crate::{
     approvals::{
-        Approver, ChangesArgs, KeyArgs, NewKeyArgs, Nomination, PendingArgs, RecordsArgs,
+        AppointmentDraft, Approver, ChangesArgs, KeyArgs, NewKeyArgs, PendingArgs, RecordsArgs,
         history::{self, HistoryArgs},
         new_key, pending, read_restart,
     },
     locate,
-    snapshot::restart::read_signed,
+    snapshot::restart::read_endorsement_request,
 };
 
 /// Arguments of `axolotl owner`.
@@ -215,7 +215,7 @@ pub struct ApproveRestartArgs {
 ///
 /// # Errors
 /// When a file cannot be read or written, the key is not an owner's, or the registry or the node refuses.
-pub async fn run(args: OwnerArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
+pub async fn run(args: OwnerArgs, sources: &SettingSources) -> anyhow::Result<ExitCode> {
     match args.command {
         OwnerCommand::NewKey(args) => {
             new_key(&args, |key| vec![("Owner key", key.to_string())])?;
@@ -226,7 +226,7 @@ pub async fn run(args: OwnerArgs, sources: &Sources) -> anyhow::Result<ExitCode>
             submit_approvals(args, sources).await?;
         }
         OwnerCommand::Submit(args) => {
-            let request = read_signed(&args.file)?;
+            let request = read_endorsement_request(&args.file)?;
             submit(request, &args.registry, &args.output, sources).await?;
         }
         OwnerCommand::Changes(args) => {
@@ -241,7 +241,7 @@ pub async fn run(args: OwnerArgs, sources: &Sources) -> anyhow::Result<ExitCode>
         OwnerCommand::Appoint(args) => {
             let owner = args.signer.read()?;
             let mut nomination =
-                Nomination::open(&args.file, &owner, args.authority, args.generation)?;
+                AppointmentDraft::open(&args.file, &owner, args.authority, args.generation)?;
             nomination
                 .sign_as_owner(|| locate::rpc(&args.rpc, sources), &args.records)
                 .await?;
@@ -254,8 +254,11 @@ pub async fn run(args: OwnerArgs, sources: &Sources) -> anyhow::Result<ExitCode>
     Ok(ExitCode::SUCCESS)
 }
 
-async fn endorse(args: &EndorseArgs, sources: &Sources) -> anyhow::Result<()> {
-    let Approver { spec, key } = args.signer.read()?;
+async fn endorse(args: &EndorseArgs, sources: &SettingSources) -> anyhow::Result<()> {
+    let Approver {
+        spec,
+        signing_key: key,
+    } = args.signer.read()?;
     let node_key = args.node.public_key;
     let volume = args.node.volume_id;
 
@@ -271,8 +274,11 @@ async fn endorse(args: &EndorseArgs, sources: &Sources) -> anyhow::Result<()> {
     deliver(request, &args.delivery, sources).await
 }
 
-async fn revoke(args: &RevokeArgs, sources: &Sources) -> anyhow::Result<()> {
-    let Approver { spec, key } = args.signer.read()?;
+async fn revoke(args: &RevokeArgs, sources: &SettingSources) -> anyhow::Result<()> {
+    let Approver {
+        spec,
+        signing_key: key,
+    } = args.signer.read()?;
 
     let signature = key
         .sign(&Revocation::signed_bytes(&spec.chain, &args.node))
@@ -297,7 +303,7 @@ fn is_list_of_changes(file: &Path) -> bool {
 async fn deliver(
     request: EndorsementRequest,
     delivery: &DeliveryArgs,
-    sources: &Sources,
+    sources: &SettingSources,
 ) -> anyhow::Result<()> {
     let Some(file) = &delivery.out else {
         return submit(request, &delivery.registry, &delivery.output, sources).await;
@@ -321,11 +327,11 @@ async fn submit(
     request: EndorsementRequest,
     registry_args: &RegistryArgs,
     format: &OutputArgs,
-    sources: &Sources,
+    sources: &SettingSources,
 ) -> anyhow::Result<()> {
     let registry = locate::registry(registry_args, sources)?;
     let response = registry.post("/endorsements", &request).await?;
-    let decision: Notice = registry.whole(response).await?.json()?;
+    let decision: Notice = registry.read_body(response).await?.json()?;
 
     if format.json {
         output::print_json(&decision)
@@ -335,7 +341,7 @@ async fn submit(
 }
 
 /// Sends the approvals that were signed offline to a node.
-async fn submit_approvals(args: SubmitArgs, sources: &Sources) -> anyhow::Result<()> {
+async fn submit_approvals(args: SubmitArgs, sources: &SettingSources) -> anyhow::Result<()> {
     let node = locate::rpc(
         &RpcArgs {
             local: args.registry.local,
@@ -357,7 +363,7 @@ async fn submit_approvals(args: SubmitArgs, sources: &Sources) -> anyhow::Result
     })
 }
 
-async fn approve(args: &ApproveArgs, sources: &Sources) -> anyhow::Result<()> {
+async fn approve(args: &ApproveArgs, sources: &SettingSources) -> anyhow::Result<()> {
     let key = args.key.open()?;
     let pending = args.pending.open(sources)?;
     let record = args.record;
@@ -429,9 +435,11 @@ async fn approve_restart(args: &ApproveRestartArgs) -> anyhow::Result<()> {
         .clone()
         .context("the chain of this record has no owners")?;
     ensure!(
-        ownership.owner_with_key(&approver.key.public()).is_some(),
+        ownership
+            .owner_with_key(&approver.signing_key.public())
+            .is_some(),
         "{}: not the key of an owner in {}",
-        approver.key.path().display(),
+        approver.signing_key.path().display(),
         args.file.display()
     );
 

@@ -13,7 +13,7 @@ use axolotl_chain::{
 };
 use axolotl_client::{
     options::OutputArgs,
-    output::{self, Usage},
+    output::{self, UsageError},
 };
 use axolotl_common::{Hash, text::printable};
 use axolotl_service::user_file;
@@ -48,7 +48,7 @@ pub struct VerifyArgs {
 pub fn verify(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
     ensure!(
         args.genesis_hash.is_some() || args.trusted_block.is_some(),
-        Usage(
+        UsageError(
             "a proof cannot vouch for its own chain; give --genesis-hash or --trusted-block, from a source that you trust \
              (`axolotl genesis show` prints the genesis hash)"
                 .to_owned()

@@ -14,7 +14,7 @@ use std::{net::SocketAddr, path::PathBuf, process::ExitCode, time::Duration};
 use anyhow::{Context, ensure};
 use axolotl_client::{
     http::http_client,
-    output::{self, Usage},
+    output::{self, UsageError},
 };
 use axolotl_common::{
     error_chain,
@@ -26,7 +26,7 @@ use axolotl_registry_server::{
     process,
 };
 use axolotl_service::rpc_access::TokenFormat;
-use axolotl_settings::Sources;
+use axolotl_settings::SettingSources;
 use clap::Subcommand;
 use serde_json::json;
 
@@ -41,8 +41,8 @@ use self::{
     tokens::TokensCommand,
 };
 use crate::{
-    locate::{ChainArgs, Purpose},
-    operate::{decide, messages},
+    locate::{ChainArgs, ChainSearchPurpose},
+    operate::{messages, post_command},
 };
 
 /// Timeout of `health`.
@@ -154,12 +154,12 @@ pub enum AlertsCommand {
 /// When the command line is wrong. Other failures are printed under the name `axolotl registry`.
 pub async fn run(
     command: RegistryCommand,
-    sources: &Sources,
+    sources: &SettingSources,
     open_archive: backup::OpenArchive,
 ) -> anyhow::Result<ExitCode> {
     match Box::pin(execute(command, sources, open_archive)).await {
         Ok(text) => output::print(&text).map(|()| ExitCode::SUCCESS),
-        Err(error) if error.is::<Usage>() => Err(error),
+        Err(error) if error.is::<UsageError>() => Err(error),
         Err(error) => {
             output::note(&format!(
                 "axolotl registry: {}",
@@ -173,7 +173,7 @@ pub async fn run(
 /// Executes a command, and returns the text to print.
 async fn execute(
     command: RegistryCommand,
-    sources: &Sources,
+    sources: &SettingSources,
     open_archive: backup::OpenArchive,
 ) -> anyhow::Result<String> {
     use RegistryCommand as Command;
@@ -185,7 +185,7 @@ async fn execute(
         Command::Forks(args) => forks::run(&args, sources).await,
         Command::Shutdown(args) => {
             let registry = args.connect(sources)?;
-            let decision = decide(&registry, "/shutdown", None).await?;
+            let decision = post_command(&registry, "/shutdown", None).await?;
             Ok(messages(&[decision]))
         }
         Command::Owners(command) => owners::run(command, sources).await,
@@ -195,7 +195,7 @@ async fn execute(
         Command::Restore(args) => {
             ensure!(
                 !args.operator.names_local_chain(sources),
-                Usage("name the directory to restore into with --data-dir".to_owned())
+                UsageError("name the directory to restore into with --data-dir".to_owned())
             );
             backup::restore(&args, open_archive(&args, sources)?).await
         }
@@ -212,7 +212,7 @@ async fn execute(
     }
 }
 
-async fn take_over(args: &OperatorArgs, sources: &Sources) -> anyhow::Result<String> {
+async fn take_over(args: &OperatorArgs, sources: &SettingSources) -> anyhow::Result<String> {
     let registry = args.connect(sources)?;
     let membership: MembershipResponse = registry.read("/membership").await?;
 
@@ -221,7 +221,7 @@ async fn take_over(args: &OperatorArgs, sources: &Sources) -> anyhow::Result<Str
         take_over: true,
         ..RecoverRequest::default()
     };
-    let decision = decide(&registry, "/recover", Some(json!(request))).await?;
+    let decision = post_command(&registry, "/recover", Some(json!(request))).await?;
     Ok(messages(&[decision]))
 }
 
@@ -247,9 +247,9 @@ async fn health(args: &HealthArgs, ready: bool) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn admin_token(mut args: TokenArgs, sources: &Sources) -> anyhow::Result<String> {
+fn admin_token(mut args: TokenArgs, sources: &SettingSources) -> anyhow::Result<String> {
     if !args.is_given(sources) {
-        args.follow(&ChainArgs::of_settings(sources).find(sources, Purpose::Operate)?);
+        args.follow(&ChainArgs::of_settings(sources).find(sources, ChainSearchPurpose::Operate)?);
     }
 
     let path = args.path();

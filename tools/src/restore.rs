@@ -43,8 +43,8 @@ use self::{
 use crate::{
     backup::stored::AccessArgs,
     local::{Environment, SERVICE_DIRECTORY, SiteArgs, home::quoted},
-    settings::Settings,
-    up::{self, Overrides, Startup},
+    settings::ProcessSettings,
+    up::{self, RestoreStartOverrides, StartupOptions},
 };
 
 // Headings in the help text.
@@ -127,7 +127,7 @@ pub struct RestoreArgs {
     #[arg(long, env = "REGISTRY_PORT", value_name = "PORT", value_parser = value::within("a port", 1..=u16::MAX), help_heading = NEW_SITE_HEADING)]
     registry_port: Option<u16>,
     /// Time for the chain to take transactions, once its data is in place.
-    #[arg(long, default_value = "10m", value_parser = options::time, value_name = "TIME", help_heading = NEW_SITE_HEADING)]
+    #[arg(long, default_value = "10m", value_parser = options::parse_duration, value_name = "TIME", help_heading = NEW_SITE_HEADING)]
     timeout: Duration,
 }
 
@@ -135,17 +135,17 @@ impl RestoreArgs {
     /// Returns the parameters with which the restored site is started.
     fn startup(
         &self,
-        settings: &mut Settings,
+        settings: &mut ProcessSettings,
         environment: Environment,
-    ) -> anyhow::Result<Startup> {
-        let overrides = Overrides {
-            spares: self.spares,
-            port: self.port,
+    ) -> anyhow::Result<StartupOptions> {
+        let overrides = RestoreStartOverrides {
+            spare_count: self.spares,
+            gateway_port: self.port,
             registry_port: self.registry_port,
-            timeout: self.timeout,
-            silent: self.output.json,
+            startup_timeout: self.timeout,
+            is_silent: self.output.json,
         };
-        Startup::of_restore(&self.site, overrides, settings, environment)
+        StartupOptions::for_restore(&self.site, overrides, settings, environment)
     }
 }
 
@@ -156,7 +156,7 @@ impl RestoreArgs {
 /// No data is overwritten.
 pub async fn run(
     mut args: RestoreArgs,
-    mut settings: Settings,
+    mut settings: ProcessSettings,
     environment: Environment,
 ) -> anyhow::Result<ExitCode> {
     let target = if let Some(claims) = args.claims.as_deref().map(MountedVolumeClaims::under) {
@@ -212,7 +212,7 @@ pub async fn run(
 /// that the site's registry must be asked for.
 async fn start(
     args: &RestoreArgs,
-    mut settings: Settings,
+    mut settings: ProcessSettings,
     environment: Environment,
     decision: Option<RecoveryDecision>,
     history: Option<DeferredHistoryDelivery>,
@@ -236,7 +236,7 @@ async fn start(
         return Ok(code);
     }
 
-    if let Some(file) = &settings.sources.config
+    if let Some(file) = &settings.sources.config_file
         && args.site.directory()?.starts_with(SERVICE_DIRECTORY)
     {
         output::note(&format!(
@@ -252,7 +252,10 @@ async fn start(
 }
 
 /// Returns the instructions for starting a site that was restored with `--no-start`.
-fn manual_start_instructions(args: &RestoreArgs, settings: &Settings) -> anyhow::Result<String> {
+fn manual_start_instructions(
+    args: &RestoreArgs,
+    settings: &ProcessSettings,
+) -> anyhow::Result<String> {
     let home = args.site.home()?;
     let path_in_home = |name: &str| quoted(&home.join(name).to_string_lossy());
     let settings_file = settings::ensure_restored_file(&args.site, &settings.sources)?;

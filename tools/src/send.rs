@@ -3,14 +3,14 @@
 use std::process::ExitCode;
 
 use alloy_primitives::{Bytes, TxKind};
-use axolotl_client::{output::Usage, wallet};
+use axolotl_client::{output::UsageError, wallet};
 use axolotl_ledger::amount::{Amount, UNITS};
-use axolotl_settings::Sources;
+use axolotl_settings::SettingSources;
 use clap::Args;
 
 use crate::{
     locate,
-    transact::{Act, Sender, TransactArgs, transact},
+    transact::{TransactArgs, TransactionIntent, TransactionSigner, transact},
 };
 
 /// Arguments of `axolotl send`.
@@ -34,32 +34,34 @@ pub struct SendArgs {
 ///
 /// # Errors
 /// When the transaction cannot be sent; the message says what to do.
-pub async fn run(args: SendArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
+pub async fn run(args: SendArgs, sources: &SettingSources) -> anyhow::Result<ExitCode> {
     let how = &args.how;
     let (sender, to, amount) = match (args.words.as_slice(), how.dev) {
-        ([to, amount], Some(index)) => (Sender::Dev(index), to, amount),
+        ([to, amount], Some(index)) => (TransactionSigner::Dev(index), to, amount),
         ([from, to, amount], None) => {
             // Reject an invalid amount before the more expensive step of opening the wallet.
-            amount.parse::<Amount>().map_err(|e| Usage(e.to_string()))?;
-            (Sender::of_wallet(how, from)?, to, amount)
+            amount
+                .parse::<Amount>()
+                .map_err(|e| UsageError(e.to_string()))?;
+            (TransactionSigner::of_wallet(how, from)?, to, amount)
         }
         ([.., number, unit], _) if UNITS.iter().any(|(name, _)| name == unit) => {
             let why = format!("amount and unit are one word: {number}{unit}");
-            return Err(Usage(why).into());
+            return Err(UsageError(why).into());
         }
         (_, Some(_)) => {
             let why = "with --dev there is no FROM: axolotl send --dev N TO AMOUNT";
-            return Err(Usage(why.into()).into());
+            return Err(UsageError(why.into()).into());
         }
         _ => {
             let why = "expected FROM TO AMOUNT; a chain for development also has --dev N TO AMOUNT";
-            return Err(Usage(why.into()).into());
+            return Err(UsageError(why.into()).into());
         }
     };
 
     let amount = amount
         .parse::<Amount>()
-        .map_err(|e| Usage(e.to_string()))?
+        .map_err(|e| UsageError(e.to_string()))?
         .0;
     let to = match wallet::read_address(to) {
         Ok(address) => address,
@@ -68,11 +70,11 @@ pub async fn run(args: SendArgs, sources: &Sources) -> anyhow::Result<ExitCode> 
         Err(_) => how.open_wallet()?.resolve(to)?,
     };
 
-    let act = Act {
+    let act = TransactionIntent {
         to: TxKind::Call(to),
         amount,
         data: args.data.clone().unwrap_or_default(),
-        abi: None,
+        error_abi: None,
     };
     transact(locate::rpc(&how.rpc, sources)?, how, &sender, act).await
 }

@@ -5,59 +5,63 @@ pub(crate) mod entries;
 use std::{collections::BTreeSet, path::Path};
 
 use anyhow::bail;
-use axolotl_client::output::{self, Usage};
+use axolotl_client::output::{self, UsageError};
 use axolotl_registry_server::config::NodeSettings;
 use axolotl_settings::{
-    Finding, Role, Service, Source, Sources, Value, Values, file_modes::ExposedFile, marks::Input,
-    path::is_pipe, plan,
+    Role, Service, SettingFinding, SettingSource, SettingSources, SettingValue, Values,
+    file_modes::ExposedCredentialFile, marks::InputFileMark, path::is_pipe, plan,
 };
 
 /// The settings of this process, with a validation function that only the main program can supply,
 /// because it knows every role.
 #[derive(Clone, Debug)]
-pub struct Settings {
+pub struct ProcessSettings {
     /// The flags, variables and files that the process was given.
-    pub sources: Sources,
+    pub sources: SettingSources,
     /// Returns the faults and warnings that a role would report if it started with these values.
-    pub validate: fn(Role, &Values, &Sources) -> Validation,
+    pub validate_role: fn(Role, &Values, &SettingSources) -> SettingsValidation,
 }
 
 /// The result of validating a role's settings. Each fault or warning is one line.
 #[derive(Debug, Default)]
-pub struct Validation {
+pub struct SettingsValidation {
     /// The faults that keep the role from starting.
     pub faults: Vec<String>,
     /// The warnings that the role logs if it starts.
     pub warnings: Vec<String>,
     /// The role's secret files that other users can read or write.
-    pub exposed_files: BTreeSet<ExposedFile>,
+    pub exposed_secret_files: BTreeSet<ExposedCredentialFile>,
 }
 
-impl Validation {
+impl SettingsValidation {
     /// Validates the values as the service `S` does when it starts.
-    pub fn of<S: Service>(values: &Values, sources: &Sources) -> Self {
+    pub fn of<S: Service>(values: &Values, sources: &SettingSources) -> Self {
         match S::read(values, sources) {
             Ok(config) => Self {
                 faults: Vec::new(),
                 warnings: S::warnings(&config),
-                exposed_files: S::exposed_files(&config, values),
+                exposed_secret_files: S::exposed_files(&config, values),
             },
             Err(faults) => Self {
                 faults: faults.lines,
                 warnings: Vec::new(),
-                exposed_files: ExposedFile::among(values).collect(),
+                exposed_secret_files: ExposedCredentialFile::among(values).collect(),
             },
         }
     }
 }
 
-impl Settings {
+impl ProcessSettings {
     /// Checks the settings that a directly started service was given, beyond the values that it
     /// validates itself.
     ///
     /// Returns findings about the settings that the service cannot use, and the faults in the
     /// settings that it passes to its nodes.
-    pub fn surroundings(&self, role: Role, values: &Values) -> (Vec<Finding>, Vec<String>) {
+    pub fn check_other_settings(
+        &self,
+        role: Role,
+        values: &Values,
+    ) -> (Vec<SettingFinding>, Vec<String>) {
         let sources = &self.sources;
         let catalogue = &sources.catalogue;
         let starts_nodes = values
@@ -69,7 +73,7 @@ impl Settings {
         let mut node_values = NodeSettings::values(sources);
         node_values.retain(|name, value| {
             starts_nodes
-                && value.source != Source::NodeEnv
+                && value.source != SettingSource::NodeEnv
                 && (values.get(name) != Some(value) || name == "OTEL_TRACES_SAMPLER_ARG")
         });
 
@@ -83,7 +87,7 @@ impl Settings {
         findings.extend(entries::ineffective(&[values, &node_values]));
         if !sources.is_in_compose {
             findings.extend(sources.misspelt());
-            findings.extend(sources.strays(|name| {
+            findings.extend(sources.other_role_findings(|name| {
                 catalogue.has(role, name) || (starts_nodes && plan::nodes_inherit(catalogue, name))
             }));
         }
@@ -100,12 +104,13 @@ impl Settings {
         // Skip the input files that cannot be checked here: the registry creates some later,
         // `NODE_ENV` may name a file that only a node can see, and a pipe can be read only once.
         values.retain(|name, value| {
-            let Some(input) = self.sources.catalogue.mark::<Input>(name) else {
+            let Some(input) = self.sources.catalogue.mark::<InputFileMark>(name) else {
                 return true;
             };
 
             let path = Path::new(&value.text);
-            let may_be_absent = input == Input::OrCreated || value.source == Source::NodeEnv;
+            let may_be_absent =
+                input == InputFileMark::OrCreated || value.source == SettingSource::NodeEnv;
             let is_uncheckable = is_pipe(path) || (may_be_absent && !path.exists());
             !is_uncheckable
         });
@@ -114,11 +119,11 @@ impl Settings {
         if role == Role::Node {
             values.insert(
                 "REGISTRY_URL".to_owned(),
-                Value::new("http://registry", Source::Implied("the launcher")),
+                SettingValue::new("http://registry", SettingSource::Implied("the launcher")),
             );
         }
 
-        let validation = (self.validate)(role, &values, &self.sources);
+        let validation = (self.validate_role)(role, &values, &self.sources);
         validation
             .faults
             .into_iter()
@@ -131,7 +136,7 @@ impl Settings {
 ///
 /// # Errors
 /// When there are `faults` or fatal findings. The error lists them all.
-pub fn report(findings: &[Finding], mut faults: Vec<String>) -> anyhow::Result<()> {
+pub fn report(findings: &[SettingFinding], mut faults: Vec<String>) -> anyhow::Result<()> {
     for finding in findings {
         if finding.is_fatal {
             faults.push(finding.to_string());
@@ -141,7 +146,7 @@ pub fn report(findings: &[Finding], mut faults: Vec<String>) -> anyhow::Result<(
     }
 
     if !faults.is_empty() {
-        bail!(Usage(format!(
+        bail!(UsageError(format!(
             "invalid settings:\n  {}",
             faults.join("\n  ")
         )));

@@ -23,12 +23,12 @@ use std::{
 
 use anyhow::{Context, bail};
 use axolotl_chain::{
-    Chain, ExportProgress, GenesisState, SnapshotContents, StateHistory, StorageOptions,
+    Chain, ExportProgress, GenesisState, SnapshotContents, StateHistoryRetention, StorageOptions,
     verify_epochs,
 };
 use axolotl_client::{
     options::OutputArgs,
-    output::{self, Usage},
+    output::{self, UsageError},
     table,
     wallet::store::create_exclusive,
 };
@@ -36,9 +36,9 @@ use axolotl_common::SignedRecord;
 use axolotl_common::{Appointment, PublicKey};
 use axolotl_files::{At, FileError, sync_dir};
 use axolotl_ledger::{ChainSpec, snapshot::Progress};
-use axolotl_settings::Sources;
+use axolotl_settings::SettingSources;
 use axolotl_storage::{
-    Access, DataDir,
+    DataDir, DiskAccess,
     data_dir::VolumeIdentity,
     genesis_file::{GenesisHead, read_genesis},
 };
@@ -152,13 +152,15 @@ pub struct VerifyArgs {
 /// # Errors
 /// When there is no chain, the file is invalid, or the disk fails; the message says what to do. No
 /// partial output is left behind.
-pub fn run(args: SnapshotArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
+pub fn run(args: SnapshotArgs, sources: &SettingSources) -> anyhow::Result<ExitCode> {
     match args.command {
         SnapshotCommand::Export(args) => export(&args)?,
         SnapshotCommand::Import(args) => import(&args)?,
         SnapshotCommand::Verify(args) => {
-            let Verified {
-                contents, records, ..
+            let VerifiedSnapshot {
+                contents,
+                epoch_records: records,
+                ..
             } = verify(&args.genesis, &args.file)?;
             if let Some(path) = &args.records {
                 let text = format!("{}\n", serde_json::to_string_pretty(&records)?);
@@ -180,21 +182,21 @@ pub fn run(args: SnapshotArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
 }
 
 /// A snapshot that was checked against a genesis.
-pub(crate) struct Verified {
+pub(crate) struct VerifiedSnapshot {
     pub(crate) spec: Arc<ChainSpec>,
     pub(crate) contents: SnapshotContents,
     /// Records of the epochs since the genesis.
-    pub(crate) records: Vec<SignedRecord>,
+    pub(crate) epoch_records: Vec<SignedRecord>,
 }
 
-impl Verified {
+impl VerifiedSnapshot {
     /// Checks that `key` may sign the next epoch record.
     pub(crate) fn check_authority(
         &self,
         key: PublicKey,
         appointment: Option<&Appointment>,
     ) -> anyhow::Result<()> {
-        let last_record = self.records.last().map_or_else(
+        let last_record = self.epoch_records.last().map_or_else(
             || self.spec.genesis.first_epoch_record(),
             |signed| signed.record.clone(),
         );
@@ -208,13 +210,13 @@ impl Verified {
 }
 
 /// Checks a snapshot against a genesis document.
-fn verify(genesis: &Path, file: &Path) -> anyhow::Result<Verified> {
+fn verify(genesis: &Path, file: &Path) -> anyhow::Result<VerifiedSnapshot> {
     let (_, spec) = genesis_of(genesis)?;
     let (contents, records) = read_file(file, |file| Ok(verify_epochs(&spec, file)?))?;
-    Ok(Verified {
+    Ok(VerifiedSnapshot {
         spec,
         contents,
-        records,
+        epoch_records: records,
     })
 }
 
@@ -260,7 +262,7 @@ fn export(args: &ExportArgs) -> anyhow::Result<()> {
     check_data_dir(&args.data_dir)?;
     if args.file.is_dir() {
         let why = "it is a directory; specify a file in it";
-        bail!(Usage(format!("{}: {why}", args.file.display())));
+        bail!(UsageError(format!("{}: {why}", args.file.display())));
     }
 
     let node = StoppedNode::open(&args.data_dir, &args.password)?;
@@ -282,7 +284,7 @@ fn export(args: &ExportArgs) -> anyhow::Result<()> {
         if is_writing_blocks {
             bar.set_position(progress.written_older_block_count);
         } else {
-            bar.set_position(progress.state_progress.share);
+            bar.set_position(progress.state_progress.completed_share_q32);
         }
     };
     let outcome = chain
@@ -302,12 +304,12 @@ pub(crate) fn open_chain(
     dir: &Path,
     spec: Arc<ChainSpec>,
     accounts: GenesisState,
-    access: Access,
+    access: DiskAccess,
 ) -> anyhow::Result<Chain> {
     let options = StorageOptions {
         // Keep all state history. This tool does not know how much the node is configured to keep,
         // and a checkpoint would drop whatever is older than the limit given here.
-        state_history: StateHistory::All,
+        state_history: StateHistoryRetention::All,
         disk_access_mode: access,
         ..StorageOptions::default()
     };
@@ -334,9 +336,9 @@ fn import_into(
 
     let incomplete_dir = IncompleteDir::new(data_dir)?;
     let dir = password.open(data_dir)?;
-    dir.take_genesis(genesis, &head)?;
+    dir.import_genesis(genesis, &head)?;
     let accounts = GenesisState::File(dir.genesis_path());
-    let chain = open_chain(data_dir, spec, accounts, Access::ReadWrite)?;
+    let chain = open_chain(data_dir, spec, accounts, DiskAccess::ReadWrite)?;
     let contents = read_file(file, |file| Ok(chain.snapshots().import(file)?))?;
 
     chain.close()?;
@@ -539,7 +541,7 @@ fn print(
         };
         facts.push((name, value.clone()));
     }
-    output::print(&table::facts(&facts))
+    output::print(&table::key_value_lines(&facts))
 }
 
 #[cfg(test)]

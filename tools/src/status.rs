@@ -16,7 +16,7 @@ use std::{
 use axolotl_client::{
     options::{self, OutputArgs},
     output::{self, Colour, ColourArgs},
-    registry::{self, url_of},
+    registry::{self, rpc_url_of},
     table::{self, Cell, plain},
 };
 use axolotl_common::registry_api::{
@@ -24,11 +24,11 @@ use axolotl_common::registry_api::{
     StatusResponse,
 };
 use axolotl_registry_core::features::health::conditions::{self, ChainFault, QuorumMargin};
-use axolotl_settings::Sources;
+use axolotl_settings::SettingSources;
 use clap::Args;
 
 use self::gateway::GatewayStatus;
-use crate::locate::{ChainArgs, Purpose, rpc_trust};
+use crate::locate::{ChainArgs, ChainSearchPurpose, rpc_trust};
 use crate::operate::proposals;
 
 /// Arguments of `axolotl status`.
@@ -58,7 +58,7 @@ pub struct StatusArgs {
     #[arg(long)]
     wide: bool,
     /// Request timeout.
-    #[arg(long, default_value = "5s", value_parser = options::time, value_name = "TIME")]
+    #[arg(long, default_value = "5s", value_parser = options::parse_duration, value_name = "TIME")]
     pub timeout: Duration,
 }
 
@@ -79,7 +79,7 @@ impl StatusArgs {
 ///
 /// # Errors
 /// When the registry cannot be asked; the message says what to do.
-pub async fn run(args: StatusArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
+pub async fn run(args: StatusArgs, sources: &SettingSources) -> anyhow::Result<ExitCode> {
     if let Some(url) = &args.gateway {
         options::check_url("--gateway", url)?;
     }
@@ -91,7 +91,7 @@ pub async fn run(args: StatusArgs, sources: &Sources) -> anyhow::Result<ExitCode
         return Ok(code);
     }
 
-    let target = args.chain.find(sources, Purpose::Read)?;
+    let target = args.chain.find(sources, ChainSearchPurpose::Read)?;
     let registry = args
         .chain
         .reader(&target, sources)
@@ -330,7 +330,7 @@ fn push_availability(
         let (colour, verdict) = if status.consensus_possible {
             (Colour::Green, "blocks can be finalised".to_owned())
         } else {
-            (Colour::Red, too_few(status))
+            (Colour::Red, explain_missing_quorum(status))
         };
         let verdict = colour.paint(&verdict, colours);
         push_line(text, &format!("Quorum {}: {verdict}", status.quorum));
@@ -358,7 +358,7 @@ fn push_ownership(text: &mut String, status: &StatusResponse) {
     }
 
     for owner in &status.owners {
-        let labels: Vec<&str> = in_order(status)
+        let labels: Vec<&str> = nodes_by_number(status)
             .into_iter()
             .filter(|node| node.owner.as_ref() == Some(&owner.name))
             .map(|node| node.id.as_str())
@@ -509,7 +509,7 @@ fn push_warnings(
 
 /// Appends the table of nodes, followed by notes on single nodes.
 fn push_nodes(text: &mut String, status: &StatusResponse, now: SystemTime, colours: bool) {
-    let nodes = in_order(status);
+    let nodes = nodes_by_number(status);
     let rows: Vec<[Cell; 9]> = nodes.iter().map(|node| node_row(node, now)).collect();
     text.push_str(&table::render(NODE_TABLE_HEADINGS, &rows, colours));
 
@@ -560,7 +560,7 @@ pub(crate) fn warnings(status: &StatusResponse) -> impl Iterator<Item = &Notice>
 /// Returns a line about the disk that will fill up first, and a line about the nodes that keep
 /// every block. A line is omitted if there is no such disk or node.
 fn disk_lines(status: &StatusResponse) -> impl Iterator<Item = String> {
-    let nodes = in_order(status);
+    let nodes = nodes_by_number(status);
     let first_full_line = nodes
         .iter()
         .filter(|node| node.is_approved_for_seat)
@@ -594,7 +594,7 @@ fn format_time_until_full(seconds: u64) -> String {
 }
 
 /// Returns the nodes in the order of their numbers.
-pub(crate) fn in_order(status: &StatusResponse) -> Vec<&NodeStatus> {
+pub(crate) fn nodes_by_number(status: &StatusResponse) -> Vec<&NodeStatus> {
     let mut nodes: Vec<&NodeStatus> = status.nodes.values().collect();
     nodes.sort_by_key(|node| (node.id.number().unwrap_or(u64::MAX), node.id.clone()));
     nodes
@@ -647,13 +647,13 @@ fn resource_table(status: &StatusResponse, colours: bool) -> String {
         ]
     };
 
-    let rows: Vec<[Cell; 10]> = in_order(status).iter().map(row).collect();
+    let rows: Vec<[Cell; 10]> = nodes_by_number(status).iter().map(row).collect();
     table::render(headings, &rows, colours)
 }
 
 /// Explains why no blocks can be finalised. Counts healthy validators rather than nodes, because
 /// learners are nodes too: all nodes may be healthy while the quorum is missing.
-pub(super) fn too_few(status: &StatusResponse) -> String {
+pub(super) fn explain_missing_quorum(status: &StatusResponse) -> String {
     if status.awaits_heartbeats() {
         return "unknown; the registry has just started, and is waiting for heartbeats".to_owned();
     }
@@ -681,7 +681,7 @@ fn node_row(node: &NodeStatus, now: SystemTime) -> [Cell; 9] {
     let role = if node.is_leader {
         "leader"
     } else {
-        role(node.role)
+        role_name(node.role)
     };
     let runs_as = match &node.runtime {
         Some(runtime) => runtime.to_string(),
@@ -709,7 +709,7 @@ fn node_row(node: &NodeStatus, now: SystemTime) -> [Cell; 9] {
         plain(node.peer_count.to_string()),
         plain(pool_size),
         plain(format_age(&node.last_seen, now)),
-        plain(url_of(node).to_owned()),
+        plain(rpc_url_of(node).to_owned()),
         (runs_as, Colour::Faint),
     ]
 }
@@ -725,7 +725,7 @@ pub(super) fn state_cell(node: &NodeStatus) -> Cell {
     }
 }
 
-pub(super) fn role(role: Role) -> &'static str {
+pub(super) fn role_name(role: Role) -> &'static str {
     match role {
         Role::Validator => "validator",
         Role::Learner => "learner",
@@ -842,7 +842,7 @@ node10  -      -       -          -      -        -             -       -       
     }
 
     #[test]
-    fn the_disk_that_is_full_first_and_the_full_copies_are_shown() {
+    fn status_shows_which_disk_will_fill_first_and_which_nodes_keep_every_block() {
         for (seconds, shown) in [
             (30 * 3_600, "30 h"),
             (9 * 86_400, "9 days"),
@@ -885,7 +885,7 @@ node10  -      -       -          -      -        -             -       -       
     }
 
     #[test]
-    fn retained_data_is_shown_with_its_expiry_and_reason() {
+    fn data_kept_from_removed_nodes_is_shown_with_its_expiry_and_reason() {
         let mut status = status();
         let held = Notice::new("open_recovery", "a lost quorum is being recovered");
         for (number, held_by) in [(3, None), (5, Some(held))] {
@@ -916,7 +916,7 @@ node10  -      -       -          -      -        -             -       -       
     }
 
     #[test]
-    fn a_maintenance_excuses_only_its_own_nodes() {
+    fn the_status_check_tolerates_unhealthy_nodes_only_if_they_are_under_maintenance() {
         let mut status = status();
         (
             status.target_nodes,
@@ -998,7 +998,7 @@ node10  -      -       -          -      -        -             -       -       
     }
 
     #[test]
-    fn a_forming_chain_says_who_is_awaited() {
+    fn status_shows_which_nodes_the_genesis_is_still_waiting_for() {
         let mut status = status();
         status.genesis_waits_for = Some(Notice::new("nodes_awaited", "waiting for 2 more nodes"));
         let text = render(&status, None, now(), false);

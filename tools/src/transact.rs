@@ -18,14 +18,14 @@ use alloy_primitives::{Address, B256, Bytes, TxKind, U256};
 use alloy_rpc_types_eth::TransactionRequest;
 use anyhow::{Context, bail};
 use axolotl_client::{
-    accounts::{Account, DEV_SECRETS, Fees},
+    accounts::{DEV_SECRETS, Eip1559Fees, SigningAccount},
     fees,
-    json_rpc::{JsonRpc, RpcError},
+    json_rpc::{JsonRpcClient, RpcError},
     options::{self, OutputArgs, RpcArgs, WalletArgs, advise},
     output,
     password::PasswordArgs,
     table,
-    wallet::{self, Entry, Wallet},
+    wallet::{self, KeystoreFile, Wallet},
 };
 use axolotl_ledger::amount::{ether, gwei};
 use axolotl_service::user_file;
@@ -56,7 +56,7 @@ pub struct TransactArgs {
     #[arg(long)]
     no_wait: bool,
     /// Timeout for the receipt.
-    #[arg(long, default_value = "60s", value_parser = options::time, value_name = "TIME")]
+    #[arg(long, default_value = "60s", value_parser = options::parse_duration, value_name = "TIME")]
     timeout: Duration,
     #[command(flatten)]
     pub(super) rpc: RpcArgs,
@@ -69,13 +69,13 @@ pub struct TransactArgs {
 }
 
 /// The account that signs a transaction.
-pub(super) enum Sender {
+pub(super) enum TransactionSigner {
     /// The development account with this index.
     Dev(u8),
-    Wallet(Box<Entry>, Address),
+    Wallet(Box<KeystoreFile>, Address),
 }
 
-impl Sender {
+impl TransactionSigner {
     /// Returns the account of the wallet with this name or address.
     pub(super) fn of_wallet(args: &TransactArgs, name: &str) -> anyhow::Result<Self> {
         let entry = args.open_wallet()?.find(name)?;
@@ -87,19 +87,19 @@ impl Sender {
 
     fn address(&self) -> Address {
         match self {
-            Self::Dev(index) => Account::dev((*index).into()).address(),
+            Self::Dev(index) => SigningAccount::dev((*index).into()).address(),
             Self::Wallet(_, address) => *address,
         }
     }
 }
 
 /// What a transaction does.
-pub(super) struct Act<'a> {
+pub(super) struct TransactionIntent<'a> {
     pub(super) to: TxKind,
     pub(super) amount: U256,
     pub(super) data: Bytes,
     /// Defines the custom errors with which the transaction may revert.
-    pub(super) abi: Option<&'a JsonAbi>,
+    pub(super) error_abi: Option<&'a JsonAbi>,
 }
 
 impl TransactArgs {
@@ -113,20 +113,20 @@ impl TransactArgs {
 /// # Errors
 /// When the transaction cannot be sent; the message says what to do.
 pub(super) async fn transact(
-    node: JsonRpc,
+    node: JsonRpcClient,
     args: &TransactArgs,
-    sender: &Sender,
-    act: Act<'_>,
+    sender: &TransactionSigner,
+    act: TransactionIntent<'_>,
 ) -> anyhow::Result<ExitCode> {
     let chain_id = node.chain_id().await.map_err(advise)?;
     let to = act.to;
     let amount = act.amount;
-    let abi = act.abi;
+    let abi = act.error_abi;
     let transaction = prepare(args, &node, chain_id, sender, act).await?;
 
     let account = match sender {
-        Sender::Dev(index) => Account::dev((*index).into()),
-        Sender::Wallet(entry, _) => wallet::unlock(entry, &args.password)?,
+        TransactionSigner::Dev(index) => SigningAccount::dev((*index).into()),
+        TransactionSigner::Wallet(entry, _) => wallet::unlock(entry, &args.password)?,
     };
     let nonce = transaction.nonce;
     let signed = account.sign(transaction);
@@ -170,14 +170,16 @@ pub(super) async fn transact(
         bail!(
             "no receipt after {}: is the chain making blocks (`axolotl status`)? {}",
             humantime::format_duration(args.timeout),
-            describe_accepted(&node.name(), signed.hash, nonce)
+            describe_accepted(&node.redacted_url(), signed.hash, nonce)
         );
     };
 
     let has_succeeded = receipt["status"] == "0x1";
     document["status"] = json!(if has_succeeded { "final" } else { "failed" });
-    let lines = tx::receipt_facts(&receipt);
-    facts.extend(lines.with_context(|| format!("{} gave no receipt: {receipt}", node.name()))?);
+    let lines = tx::receipt_rows(&receipt);
+    facts.extend(
+        lines.with_context(|| format!("{} gave no receipt: {receipt}", node.redacted_url()))?,
+    );
     if let Some(failure) = tx::failure(&node, &receipt, abi).await {
         document["failure"] = json!(failure);
         facts.push(("Reason", failure));
@@ -196,29 +198,29 @@ fn show(output: &OutputArgs, facts: &[(&str, String)], document: &Value) -> anyh
     if output.json {
         output::print_json(document)
     } else {
-        output::print(&table::facts(facts))
+        output::print(&table::key_value_lines(facts))
     }
 }
 
 /// Builds the unsigned transaction, and makes every check that does not need the key.
 async fn prepare(
     args: &TransactArgs,
-    node: &JsonRpc,
+    node: &JsonRpcClient,
     chain_id: u64,
-    sender: &Sender,
-    act: Act<'_>,
+    sender: &TransactionSigner,
+    act: TransactionIntent<'_>,
 ) -> anyhow::Result<TxEip1559> {
     let from = sender.address();
-    let Act {
+    let TransactionIntent {
         to,
         amount,
         data,
-        abi,
+        error_abi: abi,
     } = act;
 
     let balance = node.balance(from).await.map_err(advise)?;
     let next_nonce = node.pending_nonce(from).await.map_err(advise)?;
-    if let Sender::Dev(index) = sender
+    if let TransactionSigner::Dev(index) = sender
         && balance.is_zero()
         && next_nonce == 0
     {
@@ -228,7 +230,10 @@ async fn prepare(
         );
     }
 
-    let Fees { max_fee, tip } = fees::suggest(node).await.map_err(advise)?;
+    let Eip1559Fees {
+        max_fee_per_gas: max_fee,
+        max_priority_fee_per_gas: tip,
+    } = fees::suggest(node).await.map_err(advise)?;
     let insufficient_funds = |cost: Option<U256>| {
         let has = ether(balance);
         let sends = ether(amount);
@@ -240,8 +245,8 @@ async fn prepare(
             )
         });
         let who = match sender {
-            Sender::Dev(index) => format!("development account {index}"),
-            Sender::Wallet(entry, _) => entry.name.clone(),
+            TransactionSigner::Dev(index) => format!("development account {index}"),
+            TransactionSigner::Wallet(entry, _) => entry.account_name.clone(),
         };
         anyhow::anyhow!(
             "insufficient funds: {who} ({from}) has {has} ether, and {sends} ether are to be sent \
@@ -335,7 +340,7 @@ fn describe_accepted(url: &str, hash: B256, nonce: u64) -> String {
 
 /// Polls for the receipt of a transaction. Returns `None` if there is none within `timeout`.
 async fn await_receipt(
-    node: &JsonRpc,
+    node: &JsonRpcClient,
     hash: B256,
     timeout: Duration,
 ) -> anyhow::Result<Option<Value>> {

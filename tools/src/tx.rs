@@ -7,9 +7,9 @@ use alloy_primitives::{B256, Bytes, U256};
 use anyhow::{Context, bail};
 use axolotl_chain::TrustedBlock;
 use axolotl_client::{
-    json_rpc::{JsonRpc, quantity},
+    json_rpc::{JsonRpcClient, quantity},
     options::{OutputArgs, RpcArgs, advise},
-    output::{self, Usage},
+    output::{self, UsageError},
     table,
 };
 use axolotl_common::text::printable;
@@ -17,11 +17,11 @@ use axolotl_ledger::{
     amount::{ether, gwei},
     failures::MAX_REVERT_BYTES,
 };
-use axolotl_settings::Sources;
+use axolotl_settings::SettingSources;
 use clap::Args;
 use serde_json::{Value, json};
 
-use crate::{abi::reverted, locate, proof};
+use crate::{abi::describe_revert, locate, proof};
 
 /// Arguments of `axolotl tx`.
 #[derive(Args, Clone, Debug)]
@@ -44,9 +44,9 @@ pub struct TxArgs {
 ///
 /// # Errors
 /// When there is no such transaction, the node cannot be asked, or the proof cannot be saved.
-pub async fn run(args: TxArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
+pub async fn run(args: TxArgs, sources: &SettingSources) -> anyhow::Result<ExitCode> {
     let hash: B256 = args.hash.parse().map_err(|_| {
-        Usage(format!(
+        UsageError(format!(
             "{:?} is not a valid hash: expected 0x and 64 hexadecimal digits",
             args.hash
         ))
@@ -67,7 +67,7 @@ pub async fn run(args: TxArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
         bail!(
             "{} knows no transaction {hash}: it was never sent to it, was dropped from the pool, or \
              belongs to another chain",
-            node.name()
+            node.redacted_url()
         );
     };
 
@@ -102,17 +102,17 @@ pub async fn run(args: TxArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
     }
 
     let mut lines = transaction_facts(&transaction)
-        .with_context(|| format!("{} gave no transaction: {transaction}", node.name()))?;
+        .with_context(|| format!("{} gave no transaction: {transaction}", node.redacted_url()))?;
     match &receipt {
         None => lines.push(("Status", "in the pool, not in a block yet".to_owned())),
         Some(receipt) => lines.extend(
-            receipt_facts(receipt)
-                .with_context(|| format!("{} gave no receipt: {receipt}", node.name()))?,
+            receipt_rows(receipt)
+                .with_context(|| format!("{} gave no receipt: {receipt}", node.redacted_url()))?,
         ),
     }
     lines.extend(failure.map(|failure| ("Reason", failure)));
     lines.extend(waiting.map(|waiting| ("Waits for", describe_wait(&waiting))));
-    output::print(&table::facts(&lines))?;
+    output::print(&table::key_value_lines(&lines))?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -141,7 +141,7 @@ fn describe_wait(waiting: &Value) -> String {
 /// Returns why the transaction of a receipt failed, if it did. If the receipt's revert data is
 /// missing or truncated, the node is asked to trace the transaction.
 pub(super) async fn failure(
-    node: &JsonRpc,
+    node: &JsonRpcClient,
     receipt: &Value,
     abi: Option<&JsonAbi>,
 ) -> Option<String> {
@@ -153,7 +153,7 @@ pub(super) async fn failure(
     let stored = parse_bytes(&receipt["revertReason"]);
     // Revert data of the maximum length may have been truncated.
     if let Some(data) = stored.as_ref().filter(|data| data.len() < MAX_REVERT_BYTES) {
-        return Some(reverted(data, abi));
+        return Some(describe_revert(data, abi));
     }
 
     let options = json!({ "tracer": "callTracer", "tracerConfig": { "onlyTopCall": true } });
@@ -164,7 +164,7 @@ pub(super) async fn failure(
         .ok()
         .and_then(|trace| parse_bytes(&trace["output"]));
     if let Some(data) = traced.filter(|data| !data.is_empty()).or(stored) {
-        return Some(reverted(&data, abi));
+        return Some(describe_revert(&data, abi));
     }
 
     let reason = match trace {
@@ -199,7 +199,7 @@ fn transaction_facts(transaction: &Value) -> Option<Vec<(&'static str, String)>>
 }
 
 /// Formats a receipt as table rows. Returns `None` if it is malformed.
-pub(super) fn receipt_facts(receipt: &Value) -> Option<Vec<(&'static str, String)>> {
+pub(super) fn receipt_rows(receipt: &Value) -> Option<Vec<(&'static str, String)>> {
     let gas_used = quantity(&receipt["gasUsed"])?;
     let price = quantity(&receipt["effectiveGasPrice"])?;
     let has_succeeded = quantity(&receipt["status"])? == 1;

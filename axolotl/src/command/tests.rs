@@ -2,7 +2,7 @@
 
 use std::{ffi::OsString, path::PathBuf};
 
-use axolotl_settings::{Faults, Line, Sources, catalogue::is_path};
+use axolotl_settings::{ConfigurationFaults, RawCommandLine, SettingSources, catalogue::is_path};
 
 use super::*;
 
@@ -15,7 +15,7 @@ fn walk(command: &clap::Command, path: &[&str], visit: &mut dyn FnMut(&clap::Com
 }
 
 #[test]
-fn the_long_version_names_a_known_commit() {
+fn the_long_version_includes_the_source_commit_if_it_is_known() {
     let version = env!("CARGO_PKG_VERSION");
     assert_eq!(
         long_version(Some("0123abcd")),
@@ -73,9 +73,9 @@ fn the_help_fits_one_screen_and_has_every_command() {
 }
 
 #[test]
-fn every_file_argument_is_a_path_and_is_expanded() {
+fn every_file_argument_is_parsed_as_a_path_with_tilde_and_variables_expanded() {
     let mut count = 0;
-    let sources = Sources::new(settings::catalogue(), [("HOME".into(), "/u".into())]);
+    let sources = SettingSources::new(settings::catalogue(), [("HOME".into(), "/u".into())]);
     walk(&command(), &[], &mut |command, path| {
         for argument in command
             .get_arguments()
@@ -112,14 +112,14 @@ fn every_file_argument_is_a_path_and_is_expanded() {
                 ("$UNSET/a", None),
             ] {
                 let arguments = ["axolotl", "--file", text].map(OsString::from);
-                let line = Line::of_client(&alone, &arguments).unwrap();
-                let sources = sources.clone().with_flags(line.flags.clone());
+                let line = RawCommandLine::of_client(&alone, &arguments).unwrap();
+                let sources = sources.clone().with_flags(line.setting_flags.clone());
                 let matches = line
                     .resolve(
                         alone.clone(),
                         &sources,
                         Role::Client,
-                        &mut Faults::default(),
+                        &mut ConfigurationFaults::default(),
                     )
                     .get_matches_from(arguments);
                 let read = matches

@@ -4,7 +4,7 @@ mod lists;
 
 use std::{any::TypeId, fs, time::Duration};
 
-use axolotl_settings::{Launcher, Plan, Service, marks::Input, plan};
+use axolotl_settings::{Launcher, Service, SettingsPlan, marks::InputFileMark, plan};
 
 use super::*;
 
@@ -33,7 +33,11 @@ const READ_LATER: [(Role, &str); 3] = [
 
 fn every_setting() -> Vec<(Role, String, Arg)> {
     let catalogue = catalogue();
-    let of = |role| catalogue.of(role).map(move |(name, _)| (role, name));
+    let of = |role| {
+        catalogue
+            .settings_of(role)
+            .map(move |(name, _)| (role, name))
+    };
     Role::SERVICES
         .into_iter()
         .flat_map(of)
@@ -68,23 +72,23 @@ fn base(name: &str) -> Vec<(&str, &str)> {
     variables
 }
 
-fn variable(name: &str, value: Option<&str>) -> Sources {
+fn variable(name: &str, value: Option<&str>) -> SettingSources {
     let all = base(name)
         .into_iter()
         .chain(value.map(|value| (name, value)));
-    Sources::new(
+    SettingSources::new(
         catalogue(),
         all.map(|(name, value)| (name.into(), value.into())),
     )
 }
 
 /// Returns a value as a variable, as a flag, and in both kinds of file.
-fn every_source(name: &str, value: &str) -> Vec<Sources> {
+fn every_source(name: &str, value: &str) -> Vec<SettingSources> {
     let in_file = |text: String| {
         let file = tempfile::NamedTempFile::new().unwrap();
         fs::write(&file, text).unwrap();
         let mut sources = variable(name, None);
-        sources.config = Some(SettingsFile::read(file.path()).unwrap());
+        sources.config_file = Some(SettingsFile::read(file.path()).unwrap());
         sources
     };
     vec![
@@ -97,14 +101,14 @@ fn every_source(name: &str, value: &str) -> Vec<Sources> {
 }
 
 /// Returns the configuration of a start, as text.
-fn started(role: Role, sources: &Sources) -> Result<String, String> {
+fn started(role: Role, sources: &SettingSources) -> Result<String, String> {
     let values = plan::of_service(sources, role);
     let config = match role {
         Role::Node => NodeArgs::read(&values, sources).map(|config| format!("{config:?}")),
         Role::Gateway => GatewayArgs::read(&values, sources).map(|config| format!("{config:?}")),
         _ => ServeArgs::read(&values, sources).map(|mut config| {
             // Nodes parse these themselves.
-            config.nodes.environment.clear();
+            config.node_settings.environment.clear();
             format!("{config:?}")
         }),
     };
@@ -118,7 +122,7 @@ fn has_type<T: 'static>(argument: &Arg) -> bool {
 }
 
 #[test]
-fn a_value_reads_the_same_from_every_source_and_in_every_form() {
+fn each_setting_parses_the_same_from_every_source_regardless_of_padding_and_case() {
     let key = axolotl_common::KeyPair::from_seed(&[1; 32]).public();
     let samples = SAMPLES
         .replace("{key}", &key.to_string())
@@ -167,7 +171,7 @@ fn a_value_reads_the_same_from_every_source_and_in_every_form() {
 }
 
 #[test]
-fn an_empty_variable_is_unset_unless_it_replaces_a_default() {
+fn an_empty_variable_counts_as_unset_but_is_refused_if_the_setting_has_a_default() {
     for (role, name, argument) in every_setting() {
         let empty = started(role, &variable(&name, Some("")));
         if argument.get_default_values().is_empty() {
@@ -193,7 +197,7 @@ fn an_empty_variable_is_unset_unless_it_replaces_a_default() {
 }
 
 #[test]
-fn paths_are_expanded_and_nothing_else() {
+fn tilde_and_variables_are_expanded_only_in_path_settings() {
     for (role, name, argument) in every_setting() {
         let is_path = has_type::<std::path::PathBuf>(&argument) || name == "BACKUP_URL";
         for text in ["~/a", "$HOME/a", "${HOME}/a"] {
@@ -217,25 +221,27 @@ fn paths_are_expanded_and_nothing_else() {
 }
 
 #[test]
-fn a_missing_file_and_a_pipe_are_named() {
+fn a_setting_that_points_to_a_missing_file_or_a_pipe_is_reported_by_name() {
     let (pipe, _writer) = std::io::pipe().unwrap();
     let pipe = format!("/dev/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&pipe));
     for (role, name, argument) in every_setting() {
-        let Some(input) = argument.get::<Input>() else {
+        let Some(input) = argument.get::<InputFileMark>() else {
             continue;
         };
         let missing = started(role, &variable(&name, Some("/missing")));
-        let is_needed = *input != Input::OrCreated && !READ_LATER.contains(&(role, &name));
+        let is_needed = *input != InputFileMark::OrCreated && !READ_LATER.contains(&(role, &name));
         assert_eq!(
             missing.is_err_and(|fault| fault.contains(&name)),
             is_needed,
             "{role}: {name}"
         );
 
-        let plan = Plan::new(&variable(&name, Some(&pipe)), Launcher::Processes);
+        let plan = SettingsPlan::new(&variable(&name, Some(&pipe)), Launcher::Processes);
         // `up` reads the template once, and passes on a copy.
         assert_eq!(
-            plan.findings.iter().any(|finding| finding.name == name),
+            plan.findings
+                .iter()
+                .any(|finding| finding.setting_name == name),
             name != "GENESIS_TEMPLATE_FILE",
             "{name}"
         );

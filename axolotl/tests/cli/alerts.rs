@@ -3,7 +3,7 @@
 use std::{process::Stdio, time::Duration};
 
 use axolotl_service::{
-    http_server::{self, ConnectionLimits, Connections, HttpServer},
+    http_server::{self, ConnectionLimits, ConnectionTable, HttpServer},
     tls::ServerTls,
 };
 use axum::{Router, routing::post};
@@ -37,8 +37,8 @@ async fn receiver(home: &mut Home) -> mpsc::Receiver<String> {
     let address = listener.local_addr().unwrap();
     let server = HttpServer {
         name: "receiver",
-        connections: Connections::new(ConnectionLimits::total(8)),
-        head_timeout: DEADLINE,
+        connections: ConnectionTable::new(ConnectionLimits::total(8)),
+        request_head_timeout: DEADLINE,
         write_timeout: DEADLINE,
     };
     tokio::spawn(server.serve_tls(listener, tls, routes, Default::default()));
@@ -64,7 +64,7 @@ async fn receiver(home: &mut Home) -> mpsc::Receiver<String> {
 }
 
 #[tokio::test]
-async fn a_test_alert_passes_the_proxy_or_says_why_not() {
+async fn alerts_test_delivers_to_the_webhook_or_names_the_missing_setting() {
     let mut home = Home::new();
     home.fail("registry alerts test", 1, &["ALERT_WEBHOOK_URL is not set"])
         .await;
@@ -77,7 +77,7 @@ async fn a_test_alert_passes_the_proxy_or_says_why_not() {
 }
 
 #[tokio::test]
-async fn failed_delivery_is_a_warning_of_the_registry() {
+async fn an_undelivered_alert_shows_as_a_warning_in_the_registrys_status() {
     let mut home = Home::new();
     let _bodies = receiver(&mut home).await;
     // Open registration is something to alert about.

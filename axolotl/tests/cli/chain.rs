@@ -4,7 +4,7 @@ use std::process::Stdio;
 
 use alloy_consensus::Transaction as _;
 use alloy_primitives::{Address, U256};
-use axolotl_client::accounts::Account;
+use axolotl_client::accounts::SigningAccount;
 use axolotl_service::rpc_access::RpcAccess;
 use axolotl_txpool::TxPoolError;
 
@@ -22,7 +22,8 @@ fn address(value: &serde_json::Value) -> Address {
 }
 
 #[tokio::test]
-async fn ether_goes_from_a_development_account_to_a_name_and_on() {
+async fn send_moves_ether_from_a_development_account_to_a_wallet_account_and_from_there_to_an_address()
+ {
     let fake = Fake::start(Faults::default()).await;
     let home = Home::of(&fake);
     home.write("pass", "pw");
@@ -33,7 +34,7 @@ async fn ether_goes_from_a_development_account_to_a_name_and_on() {
     assert_eq!(sent["receipt"]["status"], "0x1");
     assert_eq!(fake.balance(alice), ether(5));
 
-    let to = Account::dev(9).address();
+    let to = SigningAccount::dev(9).address();
     let on = home
         .json(&format!("send alice {to} 1.5ether --password-file pass"))
         .await;
@@ -71,7 +72,7 @@ async fn ether_goes_from_a_development_account_to_a_name_and_on() {
 async fn options_of_send_reach_the_transaction() {
     let fake = Fake::start(Faults::default()).await;
     let home = Home::of(&fake);
-    let to = Account::dev(1).address();
+    let to = SigningAccount::dev(1).address();
     let words = format!("send --dev 0 {to} 0 --data 0xd09de08a --gas 90000 --nonce 4 --no-wait");
     let sent = home.json(&words).await;
     assert_eq!(
@@ -100,7 +101,7 @@ async fn a_refused_send_suggests_a_remedy() {
     home.write("wrong", "no");
     home.succeed("wallet create alice --password-file pass")
         .await;
-    let to = Account::dev(1).address();
+    let to = SigningAccount::dev(1).address();
     let send = |words: &str| format!("send {words}").replace("TO", &to.to_string());
 
     // Without a password: it is not asked for before the money is there.
@@ -153,14 +154,14 @@ async fn a_refused_send_suggests_a_remedy() {
 }
 
 #[tokio::test]
-async fn a_receipt_that_fails_or_does_not_come_is_exit_code_1() {
+async fn send_exits_with_code_1_if_the_transaction_reverts_or_its_receipt_times_out() {
     let fake = Fake::start(Faults {
         reverts: true,
         ..Faults::default()
     })
     .await;
     let home = Home::of(&fake);
-    let to = Account::dev(1).address();
+    let to = SigningAccount::dev(1).address();
     let failed = home.run(&format!("send --dev 0 {to} 1 --gas 30000")).await;
     assert_eq!(failed.code, 1, "{failed:#?}");
     assert!(failed.stdout.contains("FAILED"), "{failed:#?}");
@@ -189,7 +190,7 @@ async fn development_accounts_are_refused_where_nobody_funded_them() {
     })
     .await;
     let home = Home::of(&fake);
-    let to = Account::dev(1).address();
+    let to = SigningAccount::dev(1).address();
     let words = format!("send --dev 0 {to} 1");
     home.fail(
         &words,
@@ -226,7 +227,7 @@ async fn a_missing_block_transaction_or_account_is_named_in_the_error() {
 }
 
 #[tokio::test]
-async fn nodes_come_from_the_registry_or_from_a_node() {
+async fn the_nodes_command_asks_the_registry_and_falls_back_to_asking_a_node() {
     let fake = Fake::start(Faults::default()).await;
     let home = Home::of(&fake);
     let listed = home.json("nodes").await;
@@ -264,7 +265,7 @@ async fn nodes_come_from_the_registry_or_from_a_node() {
 }
 
 #[tokio::test]
-async fn axolotl_registry_outranks_registry_url() {
+async fn the_variable_axolotl_registry_takes_precedence_over_registry_url() {
     let fake = Fake::start(Faults::default()).await;
     let mut home = Home::new();
     home.set("REGISTRY_URL", format!("http://{}", fake.registry));
@@ -284,7 +285,7 @@ async fn axolotl_registry_outranks_registry_url() {
 async fn a_protected_node_is_shown_its_token() {
     let token = "operators-own-token";
     let access = RpcAccess {
-        token: Some(token.parse().unwrap()),
+        token_file: Some(token.parse().unwrap()),
         ..RpcAccess::default()
     };
     let faults = Faults {
@@ -320,7 +321,7 @@ async fn variables_that_are_set_to_nothing_count_as_not_set() {
 }
 
 #[tokio::test]
-async fn a_closed_output_ends_quietly_and_a_full_one_does_not() {
+async fn a_closed_stdout_pipe_is_no_error_but_a_full_output_device_is() {
     let fake = Fake::start(Faults::default()).await;
     let home = Home::of(&fake);
     for words in [
@@ -367,7 +368,7 @@ async fn nothing_is_coloured_into_a_pipe() {
 }
 
 #[tokio::test]
-async fn health_answers_by_its_exit_code() {
+async fn the_health_command_exits_with_0_if_healthy_and_1_otherwise() {
     let fake = Fake::start(Faults::default()).await;
     let home = Home::of(&fake);
     assert_eq!(home.succeed("health").await.stdout, "ok\n");

@@ -195,7 +195,7 @@ fn with_shared_table(text: &str, shared: &BTreeMap<String, String>) -> String {
 }
 
 #[tokio::test]
-async fn the_page_shows_what_the_commands_print() {
+async fn the_examples_in_the_cli_manual_match_what_the_commands_print() {
     let text = std::fs::read_to_string(page()).unwrap();
     let lines: Vec<&str> = text.lines().collect();
     let fake = Fake::start(Faults::default()).await;
@@ -308,7 +308,7 @@ fn all_commands(path: &str, found: &mut Vec<(String, bool)>) {
 }
 
 #[test]
-fn every_command_has_its_help_and_an_example_on_the_page() {
+fn every_command_has_help_text_and_an_example_in_the_cli_manual() {
     let text = std::fs::read_to_string(page()).unwrap();
     let lines: Vec<&str> = text.lines().collect();
     let shown: BTreeSet<String> = blocks(&lines)
@@ -354,7 +354,7 @@ fn every_command_has_its_help_and_an_example_on_the_page() {
 }
 
 #[test]
-fn an_ellipsis_matches_any_text() {
+fn an_ellipsis_in_the_documented_output_matches_any_text() {
     for (expected, shown, is) in [
         ("a", "a", true),
         ("a…c", "abc", true),

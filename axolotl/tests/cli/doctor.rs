@@ -44,7 +44,7 @@ async fn a_healthy_system_has_no_faults() {
 }
 
 #[tokio::test]
-async fn each_fault_shows_in_its_own_line() {
+async fn doctor_reports_each_fault_on_its_own_line() {
     let fake = Fake::start(Faults::default()).await;
     let home = Home::of(&fake);
     let with = async |faults: Faults, check: &str| {

@@ -35,7 +35,7 @@ async fn wait_until_unlocked(home: &Home, directory: &str) {
 }
 
 #[tokio::test]
-async fn a_key_is_made_once_and_its_public_half_shown() {
+async fn keys_init_never_overwrites_a_key_and_keys_show_prints_only_the_public_key() {
     let home = Home::new();
     home.fail("keys show --data-dir node", 1, &["keys init"])
         .await;
@@ -71,7 +71,7 @@ async fn a_key_is_made_once_and_its_public_half_shown() {
 }
 
 #[tokio::test]
-async fn a_chain_moves_to_a_directory_with_a_new_key() {
+async fn keys_rotate_moves_blocks_and_state_to_a_new_directory_with_a_new_key() {
     let home = Home::new();
     let old = home.json("keys init --data-dir old").await;
     home.fail("keys rotate --data-dir nowhere new", 1, &["keys init"])
@@ -152,7 +152,7 @@ async fn a_key_is_encrypted_and_decrypted() {
 }
 
 #[tokio::test]
-async fn a_conflict_is_cleared_once_the_node_is_stopped() {
+async fn a_recorded_chain_conflict_can_be_cleared_only_while_the_node_is_stopped() {
     let home = Home::new();
     home.fail(
         "conflict show --data-dir node",
@@ -185,7 +185,7 @@ async fn a_conflict_is_cleared_once_the_node_is_stopped() {
 }
 
 #[tokio::test]
-async fn a_genesis_made_here_is_one_that_a_node_reads() {
+async fn genesis_make_produces_a_genesis_that_a_node_accepts() {
     let home = Home::new();
     let funded = "0x70997970C51812dc3A010C7d01b50e0d17dc79C8";
     home.write("alloc.json", r#"{"alloc": {"1000000000000000000000000000000000000001": {"balance": "0x5", "code": "0x6001"}}}"#);
@@ -236,7 +236,7 @@ async fn a_genesis_made_here_is_one_that_a_node_reads() {
 }
 
 #[tokio::test]
-async fn a_development_genesis_says_so() {
+async fn making_a_development_genesis_warns_that_its_account_keys_are_public() {
     let home = Home::new();
     let words = format!("genesis make --dev {}--out g.json", validators(4));
     let made = home.succeed(&words).await;
@@ -251,7 +251,8 @@ async fn a_development_genesis_says_so() {
 }
 
 #[tokio::test]
-async fn unprotected_transactions_are_a_choice() {
+async fn a_genesis_template_allows_transactions_without_replay_protection_only_by_flag_or_with_dev()
+{
     let home = Home::new();
     for (flag, expected) in [
         ("", false),
@@ -369,7 +370,7 @@ async fn limits_that_do_not_fit_together_are_refused_or_warned_of() {
 }
 
 #[tokio::test]
-async fn a_failed_write_keeps_the_approvals_in_a_file() {
+async fn a_failed_write_of_a_new_approval_leaves_the_earlier_approvals_in_the_file() {
     let home = Home::new();
     let mut make = format!(
         "genesis make --chain-id 4242 --out genesis.json --authority-key {} {}",

@@ -73,7 +73,7 @@ async fn a_proof_verifies_however_it_was_saved() {
 }
 
 #[tokio::test]
-async fn a_saved_json_rpc_response_is_taken_for_its_result() {
+async fn verify_extracts_the_proof_from_a_saved_json_rpc_response() {
     let (home, (proof, genesis)) = (Home::new(), vector());
     let verify = format!("verify p.json --genesis-hash {genesis}");
     let save = |member: &str, value: Value| {
@@ -103,7 +103,7 @@ async fn a_saved_json_rpc_response_is_taken_for_its_result() {
 }
 
 #[tokio::test]
-async fn nothing_is_verified_on_the_files_own_claim() {
+async fn verify_needs_a_trusted_genesis_hash_or_block_and_rejects_a_proof_of_another_chain() {
     let (home, (proof, _)) = (Home::new(), vector());
     home.write("proof.json", &proof.to_string());
     home.fail(
@@ -130,7 +130,7 @@ async fn nothing_is_verified_on_the_files_own_claim() {
 }
 
 #[tokio::test]
-async fn other_files_are_refused_by_name() {
+async fn verify_refuses_malformed_or_oversized_proof_files_and_names_the_file() {
     let (home, (proof, genesis)) = (Home::new(), vector());
     let verify = format!("verify bad.json --genesis-hash {genesis}");
     for text in ["", "{}", &proof.to_string()[..100], &"[".repeat(1 << 20)] {
@@ -147,7 +147,7 @@ async fn other_files_are_refused_by_name() {
 }
 
 #[tokio::test]
-async fn pages_are_joined_and_only_a_good_proof_is_saved_to_a_new_file() {
+async fn a_paginated_proof_is_joined_and_saved_only_if_it_is_valid_and_the_file_is_new() {
     let (home, (proof, genesis)) = (Home::new(), vector());
     home.write("whole.json", &proof.to_string());
     let verdict = home

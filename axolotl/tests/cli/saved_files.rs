@@ -65,7 +65,7 @@ pub(crate) async fn in_every_form(home: &Home, files: &[(&str, &str)], words: &s
 }
 
 #[tokio::test]
-async fn settings_tokens_and_certificates_are_read_in_every_saved_form() {
+async fn settings_tokens_and_certificates_are_read_in_any_text_encoding_and_line_ending() {
     let home = Home::new();
     let issued = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let (certificate, key, secret) = (
@@ -98,7 +98,7 @@ async fn settings_tokens_and_certificates_are_read_in_every_saved_form() {
 }
 
 #[tokio::test]
-async fn templates_documents_and_accounts_are_read_in_every_saved_form() {
+async fn genesis_files_and_account_dumps_are_read_in_any_text_encoding_and_line_ending() {
     let home = Home::new();
     let template = home
         .succeed(&format!(
@@ -160,7 +160,7 @@ async fn templates_documents_and_accounts_are_read_in_every_saved_form() {
 }
 
 #[tokio::test]
-async fn a_template_keeps_roles_and_makes_room_for_rare_blocks() {
+async fn a_genesis_template_keeps_imported_roles_and_delays_recovery_if_empty_blocks_are_rare() {
     let home = Home::new();
     home.succeed(&format!(
         "genesis template --chain-id 5 --administrator {B} --sender {A} --out 1.json"
@@ -180,7 +180,7 @@ async fn a_template_keeps_roles_and_makes_room_for_rare_blocks() {
 }
 
 #[tokio::test]
-async fn keys_mnemonics_keystores_and_passwords_are_read_in_every_saved_form() {
+async fn keys_mnemonics_keystores_and_passwords_are_read_in_any_text_encoding_and_line_ending() {
     let home = Home::new();
     let mnemonic = "test test test test test test\ntest test test test test junk";
     let import = "wallet import a --password-file pass";
@@ -208,7 +208,7 @@ async fn keys_mnemonics_keystores_and_passwords_are_read_in_every_saved_form() {
 }
 
 #[tokio::test]
-async fn the_output_of_solc_is_an_artifact() {
+async fn contract_deploy_accepts_solc_json_output_with_exactly_one_contract() {
     let fake = Fake::start(Faults::default()).await;
     let home = Home::of(&fake);
     let contract = json!({ "abi": [], "evm": { "bytecode": { "object": "60015ff3" } } });
@@ -234,7 +234,7 @@ async fn the_output_of_solc_is_an_artifact() {
 }
 
 #[tokio::test]
-async fn a_dash_is_not_taken_for_the_name_of_a_file() {
+async fn a_dash_as_a_file_argument_is_refused_and_creates_no_file() {
     let home = Home::new();
     for command in [
         "snapshot dump",

@@ -33,7 +33,7 @@ async fn a_flag_outranks_a_variable_which_outranks_the_file() {
 }
 
 #[tokio::test]
-async fn show_names_sources_and_hides_secrets() {
+async fn config_show_lists_the_source_of_each_setting_and_hides_secrets() {
     let mut home = Home::new();
     let file = home.write(
         "a.toml",
@@ -120,7 +120,7 @@ async fn ineffective_settings_are_named_and_security_settings_among_them_stop_th
 }
 
 #[tokio::test]
-async fn variables_keep_nothing_of_the_file_that_they_came_from() {
+async fn byte_order_marks_quotes_and_carriage_returns_are_stripped_from_environment_variables() {
     let mut home = Home::new();
     home.set("\u{feff}RPC_TOKEN_FILE", "\"missing\"\r");
     home.set("ADVERTISE_ADDR", "127.0.0.1:50051");
@@ -136,7 +136,7 @@ async fn variables_keep_nothing_of_the_file_that_they_came_from() {
 }
 
 #[tokio::test]
-async fn the_allocator_is_configured() {
+async fn jemalloc_runs_with_four_arenas_and_a_one_second_decay_time() {
     let mut home = Home::new();
     home.set("_RJEM_MALLOC_CONF", "stats_print:true");
     let statistics = home.succeed("--version").await.stderr;
@@ -147,7 +147,7 @@ async fn the_allocator_is_configured() {
 }
 
 #[tokio::test]
-async fn protection_of_one_role_is_completed_or_named() {
+async fn a_token_set_for_only_one_service_is_passed_to_the_gateway_or_reported_by_config_check() {
     let home = Home::new();
     let token = home.write("token", "0123456789abcdef");
     let check = "config check --config a.toml";
@@ -181,7 +181,7 @@ async fn a_refused_url_is_shown_without_its_password() {
 }
 
 #[tokio::test]
-async fn the_check_refuses_what_a_start_refuses_with_the_same_message() {
+async fn config_check_and_up_refuse_invalid_settings_with_the_same_message() {
     let home = Home::new();
     home.write("short", "token");
     for (text, cause) in [
@@ -215,7 +215,7 @@ async fn the_check_refuses_what_a_start_refuses_with_the_same_message() {
 }
 
 #[tokio::test]
-async fn every_service_lists_all_faults() {
+async fn every_service_reports_all_invalid_settings_and_flags_at_once() {
     let mut home = Home::new();
     home.set("BIND_ADDR", "nope");
     home.set("LOG_FORMAT", "xml");
@@ -230,7 +230,7 @@ async fn every_service_lists_all_faults() {
 }
 
 #[tokio::test]
-async fn the_sampling_rate_is_checked_before_it_reaches_a_node() {
+async fn the_registry_refuses_an_invalid_trace_sampling_rate_only_if_tracing_is_on() {
     let mut home = Home::new();
     home.set("RUNTIME", "process");
     home.set("OTEL_TRACES_SAMPLER_ARG", "half");
@@ -244,7 +244,7 @@ async fn the_sampling_rate_is_checked_before_it_reaches_a_node() {
 }
 
 #[tokio::test]
-async fn a_key_goes_where_a_shell_would_put_it_unless_the_literal_path_has_one() {
+async fn variables_in_the_data_directory_path_are_expanded_unless_the_literal_path_holds_a_key() {
     let home = Home::new();
     home.write("node.env", "export DATA_DIR=\"$HOME/node\"");
     home.succeed("keys init --config node.env").await;
@@ -339,7 +339,7 @@ async fn only_a_private_chain_that_is_served_openly_beyond_loopback_is_warned_of
 }
 
 #[tokio::test]
-async fn urls_that_cannot_be_told_apart_are_refused_under_the_name_of_their_setting() {
+async fn ambiguous_url_values_are_refused_with_the_name_of_their_setting() {
     for (role, name, value) in [
         ("node", "FOLLOW", "http://a/;http://b/"),
         ("node", "REGISTRY_URL", "http://a/;http://b/"),
@@ -357,7 +357,7 @@ async fn urls_that_cannot_be_told_apart_are_refused_under_the_name_of_their_sett
 }
 
 #[tokio::test]
-async fn one_bad_entry_among_good_ones_is_a_warning_and_alone_a_fault() {
+async fn a_bad_certificate_or_url_in_a_list_is_a_warning_but_an_error_if_it_is_the_only_entry() {
     let issued = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     let whole = issued.cert.pem();
     let lines: Vec<&str> = whole.lines().collect();

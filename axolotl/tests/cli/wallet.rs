@@ -3,7 +3,7 @@
 use std::os::unix::fs::PermissionsExt;
 
 use alloy_primitives::Address;
-use axolotl_client::accounts::Account;
+use axolotl_client::accounts::SigningAccount;
 
 use crate::tool::{Home, axolotl, ended};
 
@@ -39,7 +39,7 @@ async fn an_account_is_made_listed_and_exported() {
         .unwrap()
         .try_into()
         .unwrap();
-    let address = Account::from_secret(&secret).unwrap().address();
+    let address = SigningAccount::from_secret(&secret).unwrap().address();
     assert_eq!(made["address"], address.to_string());
     assert!(!exported.stdout.contains(&hex::encode(secret)));
 
@@ -53,7 +53,7 @@ async fn an_account_is_made_listed_and_exported() {
 }
 
 #[tokio::test]
-async fn a_wrong_password_gives_nothing() {
+async fn export_with_a_wrong_password_fails_with_empty_stdout() {
     let home = Home::new();
     home.write("pass", "right");
     home.write("wrong", "wrong");
@@ -70,7 +70,7 @@ async fn a_wrong_password_gives_nothing() {
 }
 
 #[tokio::test]
-async fn a_password_comes_from_a_descriptor() {
+async fn a_password_can_be_read_from_a_file_descriptor() {
     let home = Home::new();
     let words = "wallet create alice --password-fd 0 --json";
     let made = home.run_with(words, "from stdin\nmore").await;
@@ -89,7 +89,7 @@ async fn a_password_comes_from_a_descriptor() {
 }
 
 #[tokio::test]
-async fn without_a_terminal_the_other_ways_are_named() {
+async fn without_a_terminal_wallet_create_fails_and_suggests_a_password_file() {
     let home = Home::new();
     // `setsid` takes the terminal away, if this test has one.
     let mut command = home.command("setsid");
@@ -123,7 +123,7 @@ async fn keys_mnemonics_and_keystores_are_imported() {
     let words = "wallet import b --mnemonic-file words --index 1 --password-file pass";
     assert_eq!(
         home.json(words).await["address"],
-        Account::dev(1).address().to_string()
+        SigningAccount::dev(1).address().to_string()
     );
 
     // Into another wallet, by its keystore, under another password.
@@ -224,7 +224,7 @@ async fn an_invalid_keystore_is_named_and_the_rest_listed() {
 }
 
 #[tokio::test]
-async fn a_genesis_takes_the_names_of_the_wallet() {
+async fn a_genesis_template_accepts_wallet_account_names_in_place_of_addresses() {
     let home = Home::new();
     home.write("pass", "correct horse\n");
     let made = home.json("wallet create alice --password-file pass").await;

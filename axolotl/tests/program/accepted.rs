@@ -4,7 +4,7 @@ use std::{fs, process::Stdio};
 
 use alloy_primitives::{B256, keccak256};
 use anyhow::{Context, ensure};
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use rustix::process::Signal;
 use tokio::process::Command;
 
@@ -20,7 +20,7 @@ async fn accept(node: &Node, from: usize, nonce: u64) -> anyhow::Result<B256> {
     Ok(keccak256(raw))
 }
 
-async fn known(rpc: &JsonRpc, hash: B256) -> anyhow::Result<()> {
+async fn known(rpc: &JsonRpcClient, hash: B256) -> anyhow::Result<()> {
     let found = rpc.by_hash("eth_getTransactionByHash", hash).await?;
     found.with_context(|| format!("LOST: accepted {hash}"))?;
     Ok(())
@@ -93,7 +93,8 @@ async fn an_accepted_transaction_survives_sigkill() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn damage_to_the_journal_is_counted_and_costs_what_it_hit() -> anyhow::Result<()> {
+async fn a_damaged_transaction_journal_is_reported_and_its_intact_entries_are_restored()
+-> anyhow::Result<()> {
     let home = tempfile::tempdir()?;
     let solo = Solo::new(home.path())?;
     let node = solo.start().spawn()?;
@@ -163,7 +164,8 @@ async fn an_unwritable_journal_refuses_clients_without_stopping_the_node() -> an
 }
 
 #[tokio::test]
-async fn send_promises_what_is_kept() -> anyhow::Result<()> {
+async fn send_reports_a_pending_transaction_as_accepted_and_it_survives_a_node_restart()
+-> anyhow::Result<()> {
     let home = tempfile::tempdir()?;
     // Its chain has a second validator, which does not exist: no block is ever made.
     let solo = Solo::without_quorum(home.path())?;

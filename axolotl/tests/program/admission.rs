@@ -34,23 +34,23 @@ impl Stranger {
         let config = NetworkConfig {
             key: KeyPair::from_seed(&[seed; 32]),
             chain,
-            listen: "127.0.0.1:0".parse()?,
-            advertise: Vec::new(),
+            listen_address: "127.0.0.1:0".parse()?,
+            advertised_addresses: Vec::new(),
             max_block_bytes: 2 << 20,
-            book: None,
-            agent: "stranger".to_owned(),
+            peer_book_path: None,
+            agent_version: "stranger".to_owned(),
         };
         let status = Arc::new(move |_: &PublicKey| PeerStatus {
             chain,
             height: Height(0),
-            oldest: Height(1),
-            head: Hash([0; 32]),
+            oldest_height: Height(1),
+            head_hash: Hash([0; 32]),
             epoch: Epoch(0),
-            sealed: None,
-            unfit: false,
+            sealed_epoch: None,
+            is_unfit: false,
             version: "stranger".to_owned(),
-            highest_vote_of_you: None,
-            seal_of_you: None,
+            receiver_highest_vote: None,
+            receiver_seal: None,
         });
         let (network, mut events, _task) = Network::start(config, status, &mut metrics).await?;
         let events = tokio::spawn(async move { while events.recv().await.is_some() {} });
@@ -152,7 +152,8 @@ async fn asked_twice(registry: &Registry) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_a_list_that_the_authority_signed_lets_a_stranger_in() -> anyhow::Result<()> {
+async fn an_unknown_peer_is_admitted_only_by_a_peer_list_signed_with_the_authority_key()
+-> anyhow::Result<()> {
     let home = tempfile::tempdir()?;
     let solo = Solo::new(home.path())?;
     let (authority, forger) = (KeyPair::from_seed(&[99; 32]), KeyPair::from_seed(&[98; 32]));

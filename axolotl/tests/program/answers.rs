@@ -38,7 +38,7 @@ async fn post(node: &Node, body: &Value) -> anyhow::Result<Value> {
 }
 
 #[tokio::test]
-async fn answers_that_nobody_reads_cost_bounded_memory() -> anyhow::Result<()> {
+async fn rpc_responses_that_clients_never_read_use_bounded_memory() -> anyhow::Result<()> {
     let home = tempfile::tempdir()?;
     let solo = Solo::new(home.path())?;
     let node = solo.start().spawn()?;

@@ -15,7 +15,8 @@ use crate::{
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_record_of_the_successor_ends_the_power_of_a_stolen_key() -> anyhow::Result<()> {
+async fn a_node_ignores_a_stolen_authority_key_once_the_chain_has_a_record_signed_by_its_replacement()
+-> anyhow::Result<()> {
     let home = tempfile::tempdir()?;
     let solo = Solo::new(home.path())?;
     let key = |seed: u8| KeyPair::from_seed(&[seed; 32]);
@@ -68,7 +69,8 @@ async fn a_record_of_the_successor_ends_the_power_of_a_stolen_key() -> anyhow::R
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stolen_key_stops_no_validator() -> anyhow::Result<()> {
+async fn a_validator_refuses_a_stop_order_signed_with_a_stolen_authority_key() -> anyhow::Result<()>
+{
     let home = tempfile::tempdir()?;
     let (solo, stolen) = (Solo::new(home.path())?, KeyPair::from_seed(&[99; 32]));
     solo.name_authority(&stolen)?;
@@ -122,7 +124,8 @@ async fn a_stolen_key_stops_no_validator() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_hostile_registry_holds_no_validator_and_proves_no_frontier() -> anyhow::Result<()> {
+async fn a_validator_keeps_producing_blocks_when_a_hostile_registry_forges_proof_of_a_longer_chain()
+-> anyhow::Result<()> {
     let home = tempfile::tempdir()?;
     let (solo, hostile) = (Solo::new(home.path())?, KeyPair::from_seed(&[66; 32]));
     solo.name_authority(&KeyPair::from_seed(&[99; 32]))?;

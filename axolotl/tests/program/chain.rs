@@ -22,7 +22,7 @@ use axolotl_common::{
     membership::RecordKind,
 };
 use axolotl_ledger::{
-    BlockAttributes, ChainSpec, ExecutedBlock, Transaction, Unlimited, block::encode_record,
+    BlockAttributes, ChainSpec, ExecutedBlock, NoTimeLimit, Transaction, block::encode_record,
     next_base_fee, state::account_key,
 };
 use axolotl_storage::DataDir;
@@ -156,11 +156,11 @@ impl Solo {
             }
             let base_fee = next_base_fee(&head.header, &spec.genesis_params());
             let attributes = BlockAttributes {
-                timestamp: head.header.timestamp + 1,
-                builder: self.key.public(),
+                timestamp_secs: head.header.timestamp + 1,
+                builder_key: self.key.public(),
                 requests: Vec::new(),
             };
-            let built = chain.build(attributes, &mut pool.best(base_fee), &Unlimited)?;
+            let built = chain.build(attributes, &mut pool.best(base_fee), &NoTimeLimit)?;
             let sent = built.block.transactions.clone();
             anyhow::ensure!(
                 sent.len() == transactions.len(),
@@ -203,13 +203,13 @@ impl Solo {
             ownership: None,
         };
         let attributes = BlockAttributes {
-            timestamp: head.header.timestamp + 1,
-            builder: self.key.public(),
+            timestamp_secs: head.header.timestamp + 1,
+            builder_key: self.key.public(),
             requests: vec![encode_record(&sign(&spec.chain, record))],
         };
         let nothing = TxPool::new(Arc::clone(spec), TxPoolLimits::default());
         let base_fee = next_base_fee(&head.header, &spec.genesis_params());
-        let built = chain.build(attributes, &mut nothing.best(base_fee), &Unlimited)?;
+        let built = chain.build(attributes, &mut nothing.best(base_fee), &NoTimeLimit)?;
         anyhow::ensure!(built.block.record().is_some(), "the record is not valid");
         self.decide(&chain, built)
     }

@@ -40,7 +40,8 @@ async fn all_wrong_settings_are_reported_at_once() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn a_wrong_genesis_is_a_wrong_setting() -> anyhow::Result<()> {
+async fn an_invalid_genesis_file_stops_the_start_with_a_configuration_error() -> anyhow::Result<()>
+{
     let home = tempfile::tempdir()?;
     let data = home.path().join("data");
     let good = with_directory(&data, |directory| genesis_of(directory, GENESIS_TIME))?;
@@ -78,7 +79,8 @@ async fn a_wrong_genesis_is_a_wrong_setting() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn a_malformed_genesis_hash_is_a_wrong_setting() -> anyhow::Result<()> {
+async fn a_malformed_genesis_hash_stops_the_start_with_a_configuration_error() -> anyhow::Result<()>
+{
     let home = tempfile::tempdir()?;
     let solo = Solo::new(home.path())?;
     let good = solo.document()?.hash().to_string();

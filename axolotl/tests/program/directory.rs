@@ -104,7 +104,8 @@ async fn a_directory_of_a_newer_version_is_left_alone() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn a_directory_that_cannot_be_written_says_whose_it_must_be() -> anyhow::Result<()> {
+async fn an_unwritable_data_directory_stops_the_start_with_advice_on_its_ownership()
+-> anyhow::Result<()> {
     let home = tempfile::tempdir()?;
     let solo = Solo::new(home.path())?;
     let mut start = solo.start();
@@ -178,7 +179,8 @@ async fn an_encrypted_key_takes_its_password_from_a_pipe() -> anyhow::Result<()>
 
 /// The key alone would be enough for blocks: it is that of the only validator.
 #[tokio::test]
-async fn a_snapshot_file_and_an_old_key_make_no_second_chain() -> anyhow::Result<()> {
+async fn a_node_restored_from_a_snapshot_with_a_copied_validator_key_produces_no_blocks()
+-> anyhow::Result<()> {
     let home = tempfile::tempdir()?;
     let solo = Solo::new(home.path())?;
     let node = solo.start().spawn()?;
@@ -218,8 +220,8 @@ async fn a_snapshot_file_and_an_old_key_make_no_second_chain() -> anyhow::Result
 }
 
 #[tokio::test]
-async fn a_custom_genesis_of_the_first_release_continues_but_starts_no_chain() -> anyhow::Result<()>
-{
+async fn a_genesis_valid_only_in_the_first_release_runs_an_existing_chain_but_starts_no_new_one()
+-> anyhow::Result<()> {
     let home = tempfile::tempdir()?;
     let solo = Solo::new(home.path())?;
     let mut old: Value = serde_json::from_slice(&fs::read(&solo.genesis)?)?;

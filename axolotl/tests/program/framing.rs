@@ -72,7 +72,7 @@ fn statuses(answer: &str) -> Vec<&str> {
 }
 
 #[tokio::test]
-async fn lengths_that_contradict_each_other_end_the_connection() -> anyhow::Result<()> {
+async fn conflicting_http_length_headers_close_the_connection() -> anyhow::Result<()> {
     let home = tempfile::tempdir()?;
     let (solo, node) = started(home.path()).await?;
     let length = BLOCK_NUMBER.len();
@@ -143,7 +143,7 @@ async fn lengths_that_contradict_each_other_end_the_connection() -> anyhow::Resu
 }
 
 #[tokio::test]
-async fn bad_chunks_end_the_connection() -> anyhow::Result<()> {
+async fn malformed_http_chunks_close_the_connection() -> anyhow::Result<()> {
     let home = tempfile::tempdir()?;
     let (solo, node) = started(home.path()).await?;
     let whole = format!("{:x}\r\n{BLOCK_NUMBER}\r\n", BLOCK_NUMBER.len());
@@ -175,7 +175,7 @@ async fn bad_chunks_end_the_connection() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn other_protocols_are_turned_away() -> anyhow::Result<()> {
+async fn http_2_tls_ssh_and_garbage_sent_to_the_http_server_are_refused() -> anyhow::Result<()> {
     let home = tempfile::tempdir()?;
     let (solo, node) = started(home.path()).await?;
     for request in [

@@ -9,7 +9,7 @@ use std::{
 };
 
 use anyhow::{Context, anyhow, ensure};
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_common::registry_api::Problem;
 use parking_lot::{RwLock, RwLockReadGuard};
 use rustix::process::{Pid, Signal, kill_process};
@@ -248,10 +248,10 @@ impl Node {
     }
 
     /// Its JSON-RPC, once that is open.
-    pub(crate) async fn rpc(&self) -> anyhow::Result<JsonRpc> {
+    pub(crate) async fn rpc(&self) -> anyhow::Result<JsonRpcClient> {
         let port = self.rpc_port().await?;
         let url = format!("http://127.0.0.1:{port}");
-        JsonRpc::new(&url, DEADLINE)
+        JsonRpcClient::new(&url, DEADLINE)
     }
 
     /// Port of its JSON-RPC, once that is open.

@@ -98,7 +98,8 @@ async fn thousands_of_idle_connections_keep_nobody_out() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn sixty_four_files_are_enough() -> anyhow::Result<()> {
+async fn a_node_limited_to_64_open_files_keeps_working_under_a_connection_flood()
+-> anyhow::Result<()> {
     raise_open_files(CROWD as u64 + 100)?;
     let home = tempfile::tempdir()?;
     let solo = Solo::new(home.path())?;

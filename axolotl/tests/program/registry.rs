@@ -18,7 +18,8 @@ use crate::{
 const HOUR_MS: i64 = 3_600_000;
 
 #[tokio::test]
-async fn a_registry_may_come_late_and_go_for_ever() -> anyhow::Result<()> {
+async fn a_node_waits_for_the_registry_at_first_start_and_then_produces_blocks_without_it()
+-> anyhow::Result<()> {
     let home = tempfile::tempdir()?;
     let data = home.path().join("data");
     let port = free_port()?;
@@ -102,7 +103,8 @@ async fn clocks_an_hour_apart_are_reported_and_do_not_stop_a_chain() -> anyhow::
 }
 
 #[tokio::test]
-async fn a_wrong_token_is_reported_and_may_be_put_right() -> anyhow::Result<()> {
+async fn a_wrong_join_token_is_reported_and_can_be_corrected_without_a_restart()
+-> anyhow::Result<()> {
     let home = tempfile::tempdir()?;
     let token = home.path().join("join_token");
     let [right, wrong] =
@@ -139,7 +141,8 @@ async fn a_wrong_token_is_reported_and_may_be_put_right() -> anyhow::Result<()> 
 }
 
 #[tokio::test]
-async fn a_registry_of_another_chain_changes_nothing() -> anyhow::Result<()> {
+async fn a_registry_of_another_chain_neither_replaces_a_nodes_genesis_nor_stops_a_working_node()
+-> anyhow::Result<()> {
     let home = tempfile::tempdir()?;
     let solo = Solo::new(home.path())?;
     let mind = Mind {

@@ -20,7 +20,8 @@ const MOMENTS: u32 = 14;
 const MOMENT: Duration = Duration::from_millis(20);
 
 #[tokio::test]
-async fn sigterm_at_any_moment_of_the_start() -> anyhow::Result<()> {
+async fn sigterm_at_any_moment_of_startup_stops_the_node_and_leaves_it_restartable()
+-> anyhow::Result<()> {
     let home = tempfile::tempdir()?;
     let solo = Solo::new(home.path())?;
     let (mut slowest, mut highest) = (Duration::ZERO, 0);
@@ -54,7 +55,7 @@ async fn sigterm_at_any_moment_of_the_start() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn sigterm_while_a_registry_is_awaited() -> anyhow::Result<()> {
+async fn sigterm_stops_a_node_cleanly_while_it_waits_for_the_registry() -> anyhow::Result<()> {
     let home = tempfile::tempdir()?;
     let data = home.path().join("data");
     let node = Start::node(home.path())
@@ -68,7 +69,8 @@ async fn sigterm_while_a_registry_is_awaited() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn sigterm_during_sync() -> anyhow::Result<()> {
+async fn sigterm_during_sync_stops_the_node_cleanly_and_keeps_the_synced_blocks()
+-> anyhow::Result<()> {
     const BLOCKS: usize = 1_500;
     let home = tempfile::tempdir()?;
     let solo = Solo::new(home.path())?;

@@ -146,7 +146,7 @@ fn replace(
 ///
 /// # Errors
 /// When a file operation fails. The error names the file.
-pub fn read_if_there(path: &Path, max_bytes: u64) -> Result<Option<Vec<u8>>, FileError> {
+pub fn read_if_exists(path: &Path, max_bytes: u64) -> Result<Option<Vec<u8>>, FileError> {
     match fs::metadata(path) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(e) => return Err(e).at("stat", path),
@@ -163,7 +163,7 @@ pub fn read_if_there(path: &Path, max_bytes: u64) -> Result<Option<Vec<u8>>, Fil
 ///
 /// # Errors
 /// When a file operation fails. The error names the file.
-pub fn remove_if_there(path: &Path) -> Result<bool, FileError> {
+pub fn remove_if_exists(path: &Path) -> Result<bool, FileError> {
     match fs::remove_file(path) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(false),
         Err(e) => Err(e).at("remove", path),

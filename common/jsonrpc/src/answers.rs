@@ -21,7 +21,7 @@ use std::{
     time::Duration,
 };
 
-use axolotl_service::{http_server::Connections, telemetry::LogThrottle};
+use axolotl_service::{http_server::ConnectionTable, telemetry::LogThrottle};
 use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
 use parking_lot::Mutex;
@@ -51,13 +51,13 @@ pub struct AnswerBudget {
     byte_permits: Arc<Semaphore>,
     max_bytes: usize,
     /// The server's connections. A stalled one is closed when the budget runs out.
-    connections: Arc<Connections>,
+    connections: Arc<ConnectionTable>,
     warning_throttle: Mutex<LogThrottle>,
 }
 
 impl AnswerBudget {
     /// Creates a budget of `max_bytes` for the answers on `connections`.
-    pub fn new(max_bytes: usize, connections: Arc<Connections>) -> Arc<Self> {
+    pub fn new(max_bytes: usize, connections: Arc<ConnectionTable>) -> Arc<Self> {
         Arc::new(Self {
             byte_permits: Arc::new(Semaphore::new(max_bytes)),
             max_bytes,
@@ -67,7 +67,7 @@ impl AnswerBudget {
     }
 
     /// Returns the free bytes.
-    pub fn left(&self) -> usize {
+    pub fn available_bytes(&self) -> usize {
         self.byte_permits.available_permits()
     }
 
@@ -102,9 +102,12 @@ impl AnswerBudget {
     ///
     /// # Errors
     /// [`RpcError::limit`] when too few bytes are left.
-    pub fn hold(&self, bytes: usize) -> Result<Reserved, RpcError> {
+    pub fn reserve_without_exemption(
+        &self,
+        bytes: usize,
+    ) -> Result<AnswerBudgetReservation, RpcError> {
         let permit = Some(self.take(bytes)?);
-        Ok(Reserved { _permit: permit })
+        Ok(AnswerBudgetReservation { _permit: permit })
     }
 
     /// Takes bytes for the data from which an answer is built, until the result is dropped. A
@@ -113,7 +116,7 @@ impl AnswerBudget {
     /// # Errors
     /// [`RpcError::response_too_large`] when `bytes` exceeds the whole budget, and
     /// [`RpcError::limit`] when too few bytes are left.
-    pub fn reserve(&self, bytes: usize) -> Result<Reserved, RpcError> {
+    pub fn reserve(&self, bytes: usize) -> Result<AnswerBudgetReservation, RpcError> {
         if bytes > self.max_bytes {
             return Err(RpcError::response_too_large());
         }
@@ -123,25 +126,25 @@ impl AnswerBudget {
         } else {
             Some(self.take(bytes)?)
         };
-        Ok(Reserved { _permit: permit })
+        Ok(AnswerBudgetReservation { _permit: permit })
     }
 }
 
 /// Bytes taken out of the budget until this is dropped.
 #[derive(Debug)]
-pub struct Reserved {
+pub struct AnswerBudgetReservation {
     _permit: Option<OwnedSemaphorePermit>,
 }
 
 /// Bytes of an answer and the permit for them.
-struct Part {
+struct AnswerPart {
     /// Never grows beyond its initial capacity.
     bytes: Vec<u8>,
     /// `None` if the part is exempt from the budget.
     permit: Option<OwnedSemaphorePermit>,
 }
 
-impl AsRef<[u8]> for Part {
+impl AsRef<[u8]> for AnswerPart {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
@@ -150,8 +153,8 @@ impl AsRef<[u8]> for Part {
 /// An answer that is being built.
 pub struct AnswerBuffer {
     budget: Arc<AnswerBudget>,
-    parts: Vec<Part>,
-    len: usize,
+    parts: Vec<AnswerPart>,
+    len_bytes: usize,
     max_bytes: usize,
     /// Bytes that may still be allocated without a permit.
     remaining_exempt_bytes: usize,
@@ -188,7 +191,7 @@ impl AnswerBuffer {
         Self {
             budget: Arc::clone(budget),
             parts: Vec::new(),
-            len: 0,
+            len_bytes: 0,
             max_bytes,
             remaining_exempt_bytes: exempt_bytes,
             deadline,
@@ -198,12 +201,12 @@ impl AnswerBuffer {
 
     /// Returns the number of bytes written so far.
     pub fn len(&self) -> usize {
-        self.len
+        self.len_bytes
     }
 
     /// Returns whether nothing was written.
     pub fn is_empty(&self) -> bool {
-        self.len == 0
+        self.len_bytes == 0
     }
 
     /// Appends bytes of JSON.
@@ -211,7 +214,7 @@ impl AnswerBuffer {
     /// # Errors
     /// When the answer becomes too large, takes too long, or the budget is exhausted.
     pub fn push(&mut self, mut bytes: &[u8]) -> Result<(), RpcError> {
-        if self.len.saturating_add(bytes.len()) > self.max_bytes {
+        if self.len_bytes.saturating_add(bytes.len()) > self.max_bytes {
             return Err(RpcError::response_too_large());
         }
 
@@ -229,7 +232,7 @@ impl AnswerBuffer {
             if let Some(part) = self.parts.last_mut() {
                 part.bytes.extend_from_slice(chunk);
             }
-            self.len += chunk.len();
+            self.len_bytes += chunk.len();
             bytes = rest;
         }
         Ok(())
@@ -254,7 +257,7 @@ impl AnswerBuffer {
     pub fn append(&mut self, other: Self) -> Result<(), RpcError> {
         for part in other.parts {
             if part.permit.is_some() {
-                self.len += part.bytes.len();
+                self.len_bytes += part.bytes.len();
                 self.parts.push(part);
             } else {
                 self.push(&part.bytes)?;
@@ -267,15 +270,15 @@ impl AnswerBuffer {
     /// writing one byte in its place cannot fail.
     pub fn truncate(&mut self, len: usize) {
         while let Some(last) = self.parts.last_mut() {
-            let part_start = self.len - last.bytes.len();
+            let part_start = self.len_bytes - last.bytes.len();
             if part_start <= len {
                 last.bytes.truncate(len - part_start);
-                self.len = self.len.min(len);
+                self.len_bytes = self.len_bytes.min(len);
                 return;
             }
 
             self.parts.pop();
-            self.len = part_start;
+            self.len_bytes = part_start;
         }
     }
 
@@ -287,7 +290,7 @@ impl AnswerBuffer {
     /// Returns the answer as the body of a response.
     pub fn into_body(self) -> AnswerBody {
         AnswerBody {
-            remaining_bytes: self.len as u64,
+            remaining_bytes: self.len_bytes as u64,
             parts: self.parts.into(),
         }
     }
@@ -305,7 +308,7 @@ impl AnswerBuffer {
         }
 
         // Each new part doubles the answer's capacity, within the bounds on a part's size.
-        let mut size = self.len.clamp(MIN_PART_BYTES, MAX_PART_BYTES);
+        let mut size = self.len_bytes.clamp(MIN_PART_BYTES, MAX_PART_BYTES);
         let permit = if self.remaining_exempt_bytes >= MIN_PART_BYTES {
             size = size.min(self.remaining_exempt_bytes);
             self.remaining_exempt_bytes -= size;
@@ -314,7 +317,7 @@ impl AnswerBuffer {
             Some(self.budget.take(size)?)
         };
 
-        self.parts.push(Part {
+        self.parts.push(AnswerPart {
             bytes: Vec::with_capacity(size),
             permit,
         });
@@ -340,7 +343,7 @@ impl io::Write for AnswerBuffer {
 
 /// An answer that is being sent.
 pub struct AnswerBody {
-    parts: VecDeque<Part>,
+    parts: VecDeque<AnswerPart>,
     remaining_bytes: u64,
 }
 
@@ -380,7 +383,7 @@ mod tests {
     use super::*;
 
     fn budget(bytes: usize) -> Arc<AnswerBudget> {
-        AnswerBudget::new(bytes, Connections::new(ConnectionLimits::total(4)))
+        AnswerBudget::new(bytes, ConnectionTable::new(ConnectionLimits::total(4)))
     }
 
     fn deadline() -> CallDeadline {
@@ -392,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn small_answers_are_outside_of_the_budget() {
+    fn small_responses_do_not_count_against_the_memory_budget() {
         let budget = budget(0);
         let mut answer = result(&budget);
         answer
@@ -407,48 +410,53 @@ mod tests {
     }
 
     #[test]
-    fn the_budget_is_released_part_by_part() {
+    fn a_response_releases_its_memory_budget_as_its_chunks_are_sent() {
         let budget = budget(1 << 20);
         let text = "y".repeat(500 << 10);
         let mut answer = result(&budget);
         answer.push_json(&text).unwrap();
         let mut reply = AnswerBuffer::reply(&budget);
         reply.push(b"[").unwrap();
-        let before = budget.left();
+        let before = budget.available_bytes();
         reply.append(answer).unwrap();
         assert!(
-            budget.left() >= before - EXEMPT_REPLY_BYTES,
+            budget.available_bytes() >= before - EXEMPT_REPLY_BYTES,
             "moved, not charged twice"
         );
         reply.push(b"]").unwrap();
         assert_eq!(reply.text(), format!("[\"{text}\"]"));
-        assert!(budget.left() < (1 << 20) - (480 << 10));
+        assert!(budget.available_bytes() < (1 << 20) - (480 << 10));
 
         let length = reply.len() as u64;
         let mut body = reply.into_body();
         assert_eq!(body.size_hint().exact(), Some(length));
         let mut cx = Context::from_waker(std::task::Waker::noop());
-        let (mut least, mut sent) = (budget.left(), 0);
+        let (mut least, mut sent) = (budget.available_bytes(), 0);
         while let Poll::Ready(Some(Ok(frame))) = Pin::new(&mut body).poll_frame(&mut cx) {
             let bytes = frame.into_data().unwrap();
             sent += bytes.len() as u64;
-            assert!(budget.left() >= least, "bytes that exist are charged");
-            least = budget.left();
+            assert!(
+                budget.available_bytes() >= least,
+                "bytes that exist are charged"
+            );
+            least = budget.available_bytes();
             drop(bytes);
         }
-        assert_eq!((sent, budget.left()), (length, 1 << 20));
+        assert_eq!((sent, budget.available_bytes()), (length, 1 << 20));
     }
 
     #[test]
-    fn truncating_releases_parts_and_leaves_room_for_one_byte() {
+    fn truncating_a_response_releases_memory_budget_and_leaves_room_for_a_closing_bracket() {
         let text = "0123456789".repeat(20_000);
         for len in [0, 1, MAX_PART_BYTES - 1, MAX_PART_BYTES, text.len() - 1] {
             let budget = budget(1 << 20);
             let mut answer = result(&budget);
             answer.push(text.as_bytes()).unwrap();
             answer.truncate(len);
-            assert!((1 << 20) - budget.left() <= len + MAX_PART_BYTES);
-            let _rest = budget.hold(budget.left()).unwrap();
+            assert!((1 << 20) - budget.available_bytes() <= len + MAX_PART_BYTES);
+            let _rest = budget
+                .reserve_without_exemption(budget.available_bytes())
+                .unwrap();
             answer.push(b"]").unwrap();
             assert_eq!(answer.text(), format!("{}]", &text[..len]));
             assert_eq!(answer.len(), len + 1);
@@ -465,12 +473,12 @@ mod tests {
         let mut late = AnswerBuffer::result(&budget, 1 << 20, over);
         assert_eq!(late.push_json("late").unwrap_err().code(), -32002);
         drop((large, late));
-        assert_eq!(budget.left(), 4 << 20);
+        assert_eq!(budget.available_bytes(), 4 << 20);
         let most = budget.reserve(4 << 20).unwrap();
         assert_eq!(budget.reserve(1 << 20).err().unwrap().code(), -32005);
         assert_eq!(budget.reserve(5 << 20).err().unwrap().code(), -32003);
         assert!(budget.reserve(EXEMPT_RESULT_BYTES).is_ok());
         drop(most);
-        assert_eq!(budget.left(), 4 << 20);
+        assert_eq!(budget.available_bytes(), 4 << 20);
     }
 }

@@ -40,16 +40,16 @@ impl CallDeadline {
     }
 
     /// Returns whether the deadline has passed or the client is gone.
-    pub fn is_over(&self) -> bool {
+    pub fn is_expired(&self) -> bool {
         self.is_abandoned.load(Ordering::Relaxed) || Instant::now() >= self.expires_at
     }
 
     /// Checks that the call may continue.
     ///
     /// # Errors
-    /// [`RpcError::timeout`] if [`Self::is_over`].
+    /// [`RpcError::timeout`] if [`Self::is_expired`].
     pub fn check(&self) -> Result<(), RpcError> {
-        if self.is_over() {
+        if self.is_expired() {
             return Err(RpcError::timeout("request timed out".into()));
         }
         Ok(())
@@ -62,7 +62,7 @@ impl CallDeadline {
     }
 
     /// Returns the time left; zero once the client is gone.
-    pub fn left(&self) -> Duration {
+    pub fn remaining(&self) -> Duration {
         if self.is_abandoned.load(Ordering::Relaxed) {
             return Duration::ZERO;
         }

@@ -19,7 +19,7 @@ const MAX_ID_BYTES: usize = 1_024;
 const MAX_METHOD_BYTES: usize = 64;
 
 /// Contents of a body.
-pub enum Body<'a> {
+pub enum SingleOrBatch<'a> {
     /// One call.
     Single(&'a RawValue),
     /// A list of calls, not empty.
@@ -27,9 +27,9 @@ pub enum Body<'a> {
 }
 
 /// Splits a body into calls.
-pub fn parse(body: &[u8], max_batch: usize) -> Result<Body<'_>, RpcError> {
+pub fn parse(body: &[u8], max_batch: usize) -> Result<SingleOrBatch<'_>, RpcError> {
     let shape = scan(body);
-    if shape.depth > MAX_DEPTH {
+    if shape.nesting_depth > MAX_DEPTH {
         return Err(RpcError::invalid_request(format!(
             "invalid request: nested deeper than {MAX_DEPTH} levels"
         )));
@@ -43,7 +43,7 @@ pub fn parse(body: &[u8], max_batch: usize) -> Result<Body<'_>, RpcError> {
     let parse_error = |e: serde_json::Error| RpcError::unparsable(&e);
     if !shape.is_array {
         return serde_json::from_slice(body)
-            .map(Body::Single)
+            .map(SingleOrBatch::Single)
             .map_err(parse_error);
     }
 
@@ -51,14 +51,14 @@ pub fn parse(body: &[u8], max_batch: usize) -> Result<Body<'_>, RpcError> {
     if calls.is_empty() {
         return Err(RpcError::invalid_request("empty batch".into()));
     }
-    Ok(Body::Batch(calls))
+    Ok(SingleOrBatch::Batch(calls))
 }
 
 /// Outline of a JSON text.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Shape {
+struct JsonOutline {
     /// Levels of arrays and objects.
-    depth: usize,
+    nesting_depth: usize,
     /// Whether the outermost value is an array.
     is_array: bool,
     /// Commas directly inside the outermost value.
@@ -66,8 +66,8 @@ struct Shape {
 }
 
 /// Reads the outline of a text that may or may not be JSON.
-fn scan(body: &[u8]) -> Shape {
-    let mut shape = Shape::default();
+fn scan(body: &[u8]) -> JsonOutline {
+    let mut shape = JsonOutline::default();
     let mut level = 0_usize;
     let mut is_in_string = false;
     let mut is_escaped = false;
@@ -86,11 +86,11 @@ fn scan(body: &[u8]) -> Shape {
         match byte {
             b'"' => is_in_string = true,
             b'[' | b'{' => {
-                if level == 0 && shape.depth == 0 {
+                if level == 0 && shape.nesting_depth == 0 {
                     shape.is_array = *byte == b'[';
                 }
                 level += 1;
-                shape.depth = shape.depth.max(level);
+                shape.nesting_depth = shape.nesting_depth.max(level);
             }
             b']' | b'}' => level = level.saturating_sub(1),
             b',' if level == 1 => shape.top_level_commas += 1,
@@ -101,11 +101,11 @@ fn scan(body: &[u8]) -> Shape {
 }
 
 /// One call, as far as it could be read.
-pub struct Call<'a> {
+pub struct ParsedRpcCall<'a> {
     /// Its id; `None` marks a notification, which gets no answer.
     pub id: Option<&'a str>,
     /// Method and parameters, or what is wrong with the call.
-    pub content: Result<(Cow<'a, str>, Option<&'a RawValue>), RpcError>,
+    pub method_and_params: Result<(Cow<'a, str>, Option<&'a RawValue>), RpcError>,
 }
 
 #[derive(Deserialize)]
@@ -125,7 +125,7 @@ pub fn present<'de: 'a, 'a, D: Deserializer<'de>>(d: D) -> Result<Option<&'a Raw
     <&'a RawValue>::deserialize(d).map(Some)
 }
 
-impl<'a> Call<'a> {
+impl<'a> ParsedRpcCall<'a> {
     /// Reads one call.
     pub fn read(raw: &'a RawValue) -> Self {
         let invalid = || RpcError::invalid_request("invalid request".into());
@@ -139,7 +139,7 @@ impl<'a> Call<'a> {
         let Some(call) = call else {
             return Self {
                 id: Some("null"),
-                content: Err(invalid()),
+                method_and_params: Err(invalid()),
             };
         };
 
@@ -150,7 +150,7 @@ impl<'a> Call<'a> {
         if has_invalid_id {
             return Self {
                 id: Some("null"),
-                content: Err(invalid()),
+                method_and_params: Err(invalid()),
             };
         }
 
@@ -164,7 +164,10 @@ impl<'a> Call<'a> {
 
         // An invalid call is answered even without an id, as the specification requires.
         let id = id.or(content.is_err().then_some("null"));
-        Self { id, content }
+        Self {
+            id,
+            method_and_params: content,
+        }
     }
 }
 
@@ -185,10 +188,10 @@ mod tests {
 
     fn read(text: &str) -> (Option<String>, Result<String, i64>) {
         let raw = RawValue::from_string(text.to_owned()).unwrap();
-        let call = Call::read(&raw);
+        let call = ParsedRpcCall::read(&raw);
         (
             call.id.map(str::to_owned),
-            call.content
+            call.method_and_params
                 .map(|(method, _)| method.into_owned())
                 .map_err(|e| e.code()),
         )
@@ -242,25 +245,28 @@ mod tests {
     }
 
     #[test]
-    fn the_scan_finds_depth_and_batch_size_without_parsing() {
-        assert_eq!(scan(b"{\"a\":[1,2,[3]],\"b\":\"[[[[\\\"[\"}").depth, 3);
+    fn scanning_a_request_body_finds_its_nesting_depth_and_batch_size_without_parsing() {
+        assert_eq!(
+            scan(b"{\"a\":[1,2,[3]],\"b\":\"[[[[\\\"[\"}").nesting_depth,
+            3
+        );
         let batch = scan(b" [ {\"x\":[1,2,3]}, {}, 3 ]");
         assert_eq!(
             batch,
-            Shape {
-                depth: 3,
+            JsonOutline {
+                nesting_depth: 3,
                 is_array: true,
                 top_level_commas: 2
             }
         );
-        assert!(!scan(b"nothing [").is_array || scan(b"nothing [").depth == 1);
+        assert!(!scan(b"nothing [").is_array || scan(b"nothing [").nesting_depth == 1);
     }
 
     #[test]
-    fn bodies_are_bounded() {
+    fn malformed_or_too_deeply_nested_bodies_and_empty_or_oversized_batches_are_refused() {
         let code = |body: &str| match parse(body.as_bytes(), 3) {
-            Ok(Body::Single(_)) => 1,
-            Ok(Body::Batch(calls)) => 100 + calls.len() as i64,
+            Ok(SingleOrBatch::Single(_)) => 1,
+            Ok(SingleOrBatch::Batch(calls)) => 100 + calls.len() as i64,
             Err(error) => error.code(),
         };
         assert_eq!(code("{}"), 1);

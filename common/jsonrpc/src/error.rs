@@ -6,7 +6,7 @@ use alloy_primitives::{B256, Bytes, U256, hex};
 use axolotl_service::{
     http_server::{
         BodyError,
-        websocket::{CloseCode, End, Stop},
+        websocket::{CloseCode, WebSocketCloseReason, WriterStopReason},
     },
     request_id::RequestId,
 };
@@ -253,9 +253,9 @@ impl RpcError {
     }
 }
 
-impl From<RpcError> for Stop {
+impl From<RpcError> for WriterStopReason {
     fn from(error: RpcError) -> Self {
-        End::new(CloseCode::Again, error.message).into()
+        WebSocketCloseReason::new(CloseCode::Again, error.message).into()
     }
 }
 
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn reverts_tell_their_reason() {
+    fn a_revert_error_includes_the_decoded_reason_or_panic_code() {
         let error = RpcError::reverted(encode_error("insufficient balance").into());
         assert_eq!(error.code(), 3);
         assert_eq!(
@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_say_why_in_their_data() {
+    fn the_data_field_of_an_error_carries_its_reason_code_or_request_id() {
         let error = RpcError::server("nonce too low".into()).because("nonce_too_low");
         let expected = json!({
             "code": -32000,

@@ -14,9 +14,9 @@ use tokio::sync::OnceCell;
 use crate::{
     answers::{AnswerBudget, AnswerBuffer},
     error::ErrorKind,
-    notification::Notifier,
+    notification::NotificationEncoder,
     source::{EventError, EventSource},
-    subscriptions::{Subscription, Topic},
+    subscriptions::{Subscription, SubscriptionTopic},
 };
 
 /// Number of recent blocks whose notifications are cached. Connections that keep up need only the
@@ -34,7 +34,7 @@ type CacheKey = (u64, u128);
 
 /// The notifications of one subscription about one block.
 #[derive(Debug, Default)]
-struct Entry {
+struct CachedNotifications {
     frames: Arc<OnceCell<Frames>>,
     size_bytes: usize,
 }
@@ -43,7 +43,7 @@ struct Entry {
 struct NotificationCache {
     /// The head of the chain to which the entries belong.
     head: HeadMark,
-    entries: BTreeMap<CacheKey, Entry>,
+    entries: BTreeMap<CacheKey, CachedNotifications>,
     total_bytes: usize,
 }
 
@@ -78,9 +78,9 @@ impl NotificationCache {
 
 /// Encodes notifications, and caches them for all connections of a server.
 #[derive(Default)]
-pub(crate) struct Feed(Mutex<NotificationCache>);
+pub(crate) struct NotificationFeed(Mutex<NotificationCache>);
 
-impl Feed {
+impl NotificationFeed {
     /// Returns the notifications of a subscription about its next block.
     pub(crate) async fn frames(
         &self,
@@ -139,10 +139,10 @@ async fn encode(
     budget: &Arc<AnswerBudget>,
 ) -> Result<Frames, EventError> {
     let height = subscription.next_height;
-    let notifier = Notifier::new(subscription.id, AnswerBuffer::shared(budget));
+    let notifier = NotificationEncoder::new(subscription.id, AnswerBuffer::shared(budget));
     let notifier = match &subscription.topic {
-        Topic::NewHeads => source.notify_header(height, notifier).await?,
-        Topic::Logs(query) => {
+        SubscriptionTopic::NewHeads => source.notify_header(height, notifier).await?,
+        SubscriptionTopic::Logs(query) => {
             source
                 .notify_logs(
                     Arc::clone(query),
@@ -152,7 +152,7 @@ async fn encode(
                 )
                 .await?
         }
-        Topic::Transactions { .. } | Topic::Syncing => notifier,
+        SubscriptionTopic::Transactions { .. } | SubscriptionTopic::Syncing => notifier,
     };
     Ok(notifier.into_parts().into())
 }

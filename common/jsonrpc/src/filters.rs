@@ -12,7 +12,7 @@ use alloy_primitives::U128;
 use axolotl_common::crypto::random_bytes;
 use parking_lot::Mutex;
 
-use self::table::Table;
+use self::table::FilterTable;
 use crate::{
     error::RpcError,
     log_query::LogQuery,
@@ -92,11 +92,11 @@ impl<P> Filter<P> {
 type Installed<P> = Arc<tokio::sync::Mutex<Filter<P>>>;
 
 /// The filters of a server whose [`BlockSource::PoolCursor`] is `P`.
-pub struct Filters<P>(Mutex<Table<Installed<P>>>);
+pub struct Filters<P>(Mutex<FilterTable<Installed<P>>>);
 
 impl<P> Default for Filters<P> {
     fn default() -> Self {
-        Self(Mutex::new(Table::new(
+        Self(Mutex::new(FilterTable::new(
             MAX_FILTERS,
             MAX_FILTERS_BYTES,
             FILTER_TTL,

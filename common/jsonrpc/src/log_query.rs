@@ -55,7 +55,7 @@ type Alternatives = OneOrMany<Option<HashParam>, MAX_ALTERNATIVES>;
 
 /// The blocks of a query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Blocks {
+pub enum LogQueryBlocks {
     /// The block with this hash.
     One(B256),
     /// The first and the last block of an inclusive range.
@@ -65,7 +65,7 @@ pub enum Blocks {
 /// A query for logs. Its lists are sorted, and an empty one is a wildcard.
 #[derive(Debug, PartialEq, Eq)]
 pub struct LogQuery {
-    blocks: Blocks,
+    blocks: LogQueryBlocks,
     addresses: Vec<Address>,
     topics: Vec<Vec<B256>>,
     /// The hashes of the addresses, and then of each position's topics. They are computed once, for
@@ -101,7 +101,7 @@ impl LogQuery {
             described.from_block,
             described.to_block,
         ) {
-            (Some(HashParam(hash)), None, None) => Blocks::One(hash),
+            (Some(HashParam(hash)), None, None) => LogQueryBlocks::One(hash),
             (Some(_), _, _) => {
                 return Err(RpcError::invalid_params(format!(
                     "invalid argument {index}: cannot specify both BlockHash and FromBlock/ToBlock, choose one or the \
@@ -111,7 +111,7 @@ impl LogQuery {
             (None, from, to) => {
                 let or_latest =
                     |block: Option<NumberOrTag>| block.map_or_else(Default::default, |b| b.0);
-                Blocks::Range(or_latest(from), or_latest(to))
+                LogQueryBlocks::Range(or_latest(from), or_latest(to))
             }
         };
 
@@ -155,7 +155,7 @@ impl LogQuery {
     }
 
     /// Returns the blocks to search.
-    pub fn blocks(&self) -> Blocks {
+    pub fn blocks(&self) -> LogQueryBlocks {
         self.blocks
     }
 
@@ -170,14 +170,16 @@ impl LogQuery {
     }
 
     /// Returns the parameter of `eth_getLogs` that runs this query on `blocks`.
-    pub fn to_json(&self, blocks: Blocks) -> Value {
+    pub fn to_json(&self, blocks: LogQueryBlocks) -> Value {
         let bound = |block| match block {
             BlockParam::Number(height) => json!(U64::from(height)),
             _ => json!("latest"),
         };
         let mut query = match blocks {
-            Blocks::One(hash) => json!({ "blockHash": hash }),
-            Blocks::Range(from, to) => json!({ "fromBlock": bound(from), "toBlock": bound(to) }),
+            LogQueryBlocks::One(hash) => json!({ "blockHash": hash }),
+            LogQueryBlocks::Range(from, to) => {
+                json!({ "fromBlock": bound(from), "toBlock": bound(to) })
+            }
         };
         query["address"] = json!(self.addresses);
         query["topics"] = json!(self.topics);
@@ -216,16 +218,16 @@ impl LogQuery {
     /// Returns the first block that a new filter reports, if its client already knows `head`.
     pub fn first_to_report(&self, head: u64) -> u64 {
         match self.blocks {
-            Blocks::One(_) => u64::MAX,
-            Blocks::Range(BlockParam::Number(from), _) => from.max(head.saturating_add(1)),
-            Blocks::Range(..) => head.saturating_add(1),
+            LogQueryBlocks::One(_) => u64::MAX,
+            LogQueryBlocks::Range(BlockParam::Number(from), _) => from.max(head.saturating_add(1)),
+            LogQueryBlocks::Range(..) => head.saturating_add(1),
         }
     }
 
     /// Returns the last block that an installed filter reports.
     pub fn last_to_report(&self, head: u64) -> u64 {
         match self.blocks {
-            Blocks::Range(_, BlockParam::Number(to)) => to.min(head),
+            LogQueryBlocks::Range(_, BlockParam::Number(to)) => to.min(head),
             _ => head,
         }
     }

@@ -5,7 +5,7 @@
 
 /// What the answer to a method depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Routing {
+pub enum MethodRouting {
     /// Nothing but blocks, if anything.
     Any,
     /// The state of one block.
@@ -64,9 +64,9 @@ pub enum FilterCall {
 }
 
 /// Returns the routing of a method; `None` if there is no such method.
-pub fn routing(method: &str) -> Option<Routing> {
+pub fn routing(method: &str) -> Option<MethodRouting> {
     Some(match method {
-        "debug_accountRange" => Routing::State { block: 0 },
+        "debug_accountRange" => MethodRouting::State { block: 0 },
         "eth_getBalance"
         | "eth_getCode"
         | "eth_getStorageValues"
@@ -75,8 +75,8 @@ pub fn routing(method: &str) -> Option<Routing> {
         | "eth_createAccessList"
         | "eth_simulateV1"
         | "debug_traceCall"
-        | "ots_hasCode" => Routing::State { block: 1 },
-        "eth_getStorageAt" | "eth_getProof" | "trace_call" => Routing::State { block: 2 },
+        | "ots_hasCode" => MethodRouting::State { block: 1 },
+        "eth_getStorageAt" | "eth_getProof" | "trace_call" => MethodRouting::State { block: 2 },
         "debug_storageRangeAt"
         | "debug_traceTransaction"
         | "debug_traceBlockByNumber"
@@ -88,37 +88,37 @@ pub fn routing(method: &str) -> Option<Routing> {
         | "trace_block"
         | "trace_replayBlockTransactions"
         | "trace_replayTransaction"
-        | "trace_filter" => Routing::Replay,
+        | "trace_filter" => MethodRouting::Replay,
         "axolotl_getTransactionsByAddress"
         | "ots_getContractCreator"
         | "ots_getTransactionBySenderAndNonce"
         | "ots_searchTransactionsAfter"
-        | "ots_searchTransactionsBefore" => Routing::AddressIndex,
-        "eth_sendRawTransaction" => Routing::Send,
-        "eth_sendRawTransactionSync" => Routing::SendAndWait,
-        "eth_getTransactionCount" => Routing::Nonce,
-        "eth_fillTransaction" => Routing::Fill,
-        "txpool_contentFrom" => Routing::PoolOfAccount,
+        | "ots_searchTransactionsBefore" => MethodRouting::AddressIndex,
+        "eth_sendRawTransaction" => MethodRouting::Send,
+        "eth_sendRawTransactionSync" => MethodRouting::SendAndWait,
+        "eth_getTransactionCount" => MethodRouting::Nonce,
+        "eth_fillTransaction" => MethodRouting::Fill,
+        "txpool_contentFrom" => MethodRouting::PoolOfAccount,
         "axolotl_poolTransactions"
         | "txpool_besuPendingTransactions"
         | "txpool_status"
         | "txpool_content"
-        | "txpool_inspect" => Routing::Pool,
+        | "txpool_inspect" => MethodRouting::Pool,
         "eth_getTransactionByHash"
         | "eth_getRawTransactionByHash"
         | "debug_getRawTransaction"
         | "txpool_dropped"
-        | "txpool_waiting" => Routing::Transaction,
-        "eth_getTransactionReceipt" => Routing::Receipt,
-        "eth_newFilter" => Routing::Filter(FilterCall::NewLogs),
-        "eth_newBlockFilter" => Routing::Filter(FilterCall::NewBlocks),
-        "eth_newPendingTransactionFilter" => Routing::Filter(FilterCall::NewTransactions),
-        "eth_getFilterChanges" => Routing::Filter(FilterCall::Changes),
-        "eth_getFilterLogs" => Routing::Filter(FilterCall::AllLogs),
-        "eth_uninstallFilter" => Routing::Filter(FilterCall::Uninstall),
-        "axolotl_sync" => Routing::Sync,
-        "eth_subscribe" => Routing::Subscribe,
-        "eth_unsubscribe" => Routing::Unsubscribe,
+        | "txpool_waiting" => MethodRouting::Transaction,
+        "eth_getTransactionReceipt" => MethodRouting::Receipt,
+        "eth_newFilter" => MethodRouting::Filter(FilterCall::NewLogs),
+        "eth_newBlockFilter" => MethodRouting::Filter(FilterCall::NewBlocks),
+        "eth_newPendingTransactionFilter" => MethodRouting::Filter(FilterCall::NewTransactions),
+        "eth_getFilterChanges" => MethodRouting::Filter(FilterCall::Changes),
+        "eth_getFilterLogs" => MethodRouting::Filter(FilterCall::AllLogs),
+        "eth_uninstallFilter" => MethodRouting::Filter(FilterCall::Uninstall),
+        "axolotl_sync" => MethodRouting::Sync,
+        "eth_subscribe" => MethodRouting::Subscribe,
+        "eth_unsubscribe" => MethodRouting::Unsubscribe,
         "eth_accounts"
         | "eth_requestAccounts"
         | "eth_sendTransaction"
@@ -126,7 +126,7 @@ pub fn routing(method: &str) -> Option<Routing> {
         | "eth_sign"
         | "personal_sign"
         | "eth_signTypedData"
-        | "eth_signTypedData_v4" => Routing::Signer,
+        | "eth_signTypedData_v4" => MethodRouting::Signer,
         "axolotl_approveChange"
         | "axolotl_getCommitCertificate"
         | "axolotl_getEpochRecords"
@@ -176,7 +176,7 @@ pub fn routing(method: &str) -> Option<Routing> {
         | "ots_getBlockTransactions"
         | "rpc_modules"
         | "web3_clientVersion"
-        | "web3_sha3" => Routing::Any,
+        | "web3_sha3" => MethodRouting::Any,
         _ => return None,
     })
 }

@@ -9,18 +9,21 @@ use serde::Serialize;
 use crate::{answers::AnswerBuffer, error::RpcError};
 
 /// Collects notifications of one subscription.
-pub struct Notifier {
+pub struct NotificationEncoder {
     /// The JSON text that precedes the result in each notification.
-    prefix: String,
+    json_prefix: String,
     frames: AnswerBuffer,
 }
 
-impl Notifier {
+impl NotificationEncoder {
     pub(crate) fn new(id: u128, frames: AnswerBuffer) -> Self {
         let prefix = format!(
             r#"{{"jsonrpc":"2.0","method":"eth_subscription","params":{{"subscription":"{id:#x}","result":"#
         );
-        Self { prefix, frames }
+        Self {
+            json_prefix: prefix,
+            frames,
+        }
     }
 
     /// Appends a notification. The result is serialized twice, first only to count its bytes,
@@ -30,11 +33,11 @@ impl Notifier {
     /// When the memory budget is exhausted.
     pub fn push<T: Serialize + ?Sized>(&mut self, result: &T) -> Result<(), RpcError> {
         let suffix = b"}}";
-        let mut counter = ByteCounter(self.prefix.len() + suffix.len());
+        let mut counter = ByteCounter(self.json_prefix.len() + suffix.len());
         serde_json::to_writer(&mut counter, result).map_err(RpcError::internal)?;
 
         self.frames.push(&text_head(counter.0))?;
-        self.frames.push(self.prefix.as_bytes())?;
+        self.frames.push(self.json_prefix.as_bytes())?;
         self.frames.push_json(result)?;
         self.frames.push(suffix)
     }

@@ -342,12 +342,12 @@ from_text! {
 
 /// The block count of `eth_feeHistory`: a string of hexadecimal or decimal digits, or a plain JSON
 /// number. As in geth, leading zeros are allowed here, and an empty string is zero.
-pub struct Count(pub u64);
+pub struct FeeHistoryBlockCount(pub u64);
 
-impl<'de> Deserialize<'de> for Count {
+impl<'de> Deserialize<'de> for FeeHistoryBlockCount {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct CountVisitor;
-        impl Visitor<'_> for CountVisitor {
+        struct BlockCountVisitor;
+        impl Visitor<'_> for BlockCountVisitor {
             type Value = u64;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -372,7 +372,7 @@ impl<'de> Deserialize<'de> for Count {
             }
         }
 
-        deserializer.deserialize_any(CountVisitor).map(Self)
+        deserializer.deserialize_any(BlockCountVisitor).map(Self)
     }
 }
 
@@ -413,8 +413,8 @@ impl BlockParam {
 impl<'de> Deserialize<'de> for BlockParam {
     /// Accepts a string, or an object with `blockNumber` or `blockHash` (EIP-1898).
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct BlockVisitor;
-        impl<'de> Visitor<'de> for BlockVisitor {
+        struct BlockParamVisitor;
+        impl<'de> Visitor<'de> for BlockParamVisitor {
             type Value = BlockParam;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -453,7 +453,7 @@ impl<'de> Deserialize<'de> for BlockParam {
             }
         }
 
-        deserializer.deserialize_any(BlockVisitor)
+        deserializer.deserialize_any(BlockParamVisitor)
     }
 }
 

@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::sync::broadcast;
 
-use crate::{error::RpcError, log_query::LogQuery, notification::Notifier};
+use crate::{error::RpcError, log_query::LogQuery, notification::NotificationEncoder};
 
 /// The chain as one call sees it.
 pub trait BlockSource: Sync {
@@ -91,8 +91,8 @@ pub trait EventSource: Sync {
     fn notify_header(
         &self,
         height: u64,
-        out: Notifier,
-    ) -> impl Future<Output = Result<Notifier, EventError>> + Send;
+        out: NotificationEncoder,
+    ) -> impl Future<Output = Result<NotificationEncoder, EventError>> + Send;
 
     /// Appends the matching logs of a block. Skips the logs up to and including the index `after`.
     fn notify_logs(
@@ -100,8 +100,8 @@ pub trait EventSource: Sync {
         query: Arc<LogQuery>,
         height: u64,
         after: Option<u64>,
-        out: Notifier,
-    ) -> impl Future<Output = Result<Notifier, EventError>> + Send;
+        out: NotificationEncoder,
+    ) -> impl Future<Output = Result<NotificationEncoder, EventError>> + Send;
 
     /// Returns the transactions that enter the pool from now on.
     fn transactions(&self) -> impl Future<Output = broadcast::Receiver<Self::Transaction>> + Send;
@@ -110,7 +110,7 @@ pub trait EventSource: Sync {
     fn notify_transaction(
         tx: &Self::Transaction,
         full: bool,
-        out: &mut Notifier,
+        out: &mut NotificationEncoder,
     ) -> Result<(), RpcError>;
 
     /// Returns the [`sync_progress`], or `None` if the source has the chain's newest blocks.

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use serde::Deserialize;
 
 use crate::{
-    answers::{AnswerBudget, Reserved},
+    answers::{AnswerBudget, AnswerBudgetReservation},
     error::{ErrorKind, RpcError},
     log_query::LogQuery,
     params::{HashParam, Params, Price, Quantity},
@@ -31,7 +31,7 @@ pub const MAX_LAG: u64 = 128;
 
 /// What a subscription reports.
 #[derive(Debug)]
-pub(crate) enum Topic {
+pub(crate) enum SubscriptionTopic {
     /// Headers of new blocks.
     NewHeads,
     /// Logs that match.
@@ -45,7 +45,7 @@ pub(crate) enum Topic {
     Syncing,
 }
 
-impl Topic {
+impl SubscriptionTopic {
     /// Returns equal bytes for topics that report the same events.
     fn canonical(&self) -> Vec<u8> {
         match self {
@@ -67,13 +67,13 @@ pub(crate) struct Subscription {
     /// Connections that subscribe to the same topic get the same id, so that one encoded
     /// notification serves them all.
     pub(crate) id: u128,
-    pub(crate) topic: Topic,
+    pub(crate) topic: SubscriptionTopic,
     /// The next block to report.
     pub(crate) next_height: u64,
     /// Index of the last log in the block `next_height` that the client already has.
     pub(crate) after_log_index: Option<u64>,
     /// Charges the subscription to the memory budget for as long as it exists.
-    _memory: Reserved,
+    _memory_reservation: AnswerBudgetReservation,
 }
 
 /// A handle on a connection's subscriptions, through which the calls of one message open and end
@@ -83,7 +83,7 @@ pub struct Subscriber {
     /// The ids of the connection's subscriptions, shared by the handles of all its messages.
     active_ids: Arc<Mutex<BTreeSet<u128>>>,
     /// The subscriptions that this message opened. They begin when its answer has been sent.
-    opened: Arc<Mutex<Vec<Subscription>>>,
+    newly_opened: Arc<Mutex<Vec<Subscription>>>,
 }
 
 impl Subscriber {
@@ -91,7 +91,7 @@ impl Subscriber {
     pub(crate) fn next_message(&self) -> Self {
         Self {
             active_ids: Arc::clone(&self.active_ids),
-            opened: Arc::default(),
+            newly_opened: Arc::default(),
         }
     }
 
@@ -102,7 +102,7 @@ impl Subscriber {
 
     /// Allocates an id, which is derived from the topic. If the connection already has that id, it
     /// is hashed again until it is unique.
-    fn add(&self, salt: &[u8], topic: &Topic) -> Result<u128, RpcError> {
+    fn add(&self, salt: &[u8], topic: &SubscriptionTopic) -> Result<u128, RpcError> {
         let mut ids = self.active_ids.lock();
         if ids.len() >= MAX_SUBSCRIPTIONS {
             return Err(RpcError::limit(format!(
@@ -122,7 +122,7 @@ impl Subscriber {
 
     /// Takes the subscriptions that the message opened.
     pub(crate) fn take_opened(&self) -> Vec<Subscription> {
-        std::mem::take(&mut self.opened.lock())
+        std::mem::take(&mut self.newly_opened.lock())
     }
 }
 
@@ -142,28 +142,28 @@ fn unsupported() -> RpcError {
 }
 
 /// Reads the parameters of `eth_subscribe`.
-fn read(params: &Params<'_>) -> Result<(Topic, Option<After>), RpcError> {
+fn read(params: &Params<'_>) -> Result<(SubscriptionTopic, Option<After>), RpcError> {
     let name: String = params.required(0)?;
     Ok(match name.as_str() {
         "newHeads" => {
             params.at_most(2)?;
-            (Topic::NewHeads, params.optional_object(1)?)
+            (SubscriptionTopic::NewHeads, params.optional_object(1)?)
         }
         "logs" => {
             params.at_most(3)?;
             (
-                Topic::Logs(Arc::new(LogQuery::read_at(params, 1)?)),
+                SubscriptionTopic::Logs(Arc::new(LogQuery::read_at(params, 1)?)),
                 params.optional_object(2)?,
             )
         }
         "newPendingTransactions" => {
             params.at_most(2)?;
             let full = params.optional(1)?.unwrap_or(false);
-            (Topic::Transactions { full }, None)
+            (SubscriptionTopic::Transactions { full }, None)
         }
         "syncing" => {
             params.at_most(1)?;
-            (Topic::Syncing, None)
+            (SubscriptionTopic::Syncing, None)
         }
         _ => {
             let name: String = name.chars().take(64).collect();
@@ -180,21 +180,21 @@ pub fn is_valid(params: &Params<'_>) -> bool {
 }
 
 /// Opens the subscriptions of a server.
-pub struct Subscriptions {
+pub struct SubscriptionFactory {
     /// Makes ids unpredictable.
-    salt: [u8; 32],
-    memory: Arc<AnswerBudget>,
-    max_lag: u64,
+    id_salt: [u8; 32],
+    memory_budget: Arc<AnswerBudget>,
+    max_lag_blocks: u64,
 }
 
-impl Subscriptions {
+impl SubscriptionFactory {
     /// Creates a service whose subscriptions are charged to `memory`, and can resume up to
     /// `max_lag` blocks back.
     pub fn new(memory: Arc<AnswerBudget>, max_lag: u64) -> Self {
         Self {
-            salt: random_bytes(),
-            memory,
-            max_lag,
+            id_salt: random_bytes(),
+            memory_budget: memory,
+            max_lag_blocks: max_lag,
         }
     }
 
@@ -212,19 +212,21 @@ impl Subscriptions {
         let (topic, after) = read(params)?;
 
         let query_bytes = match &topic {
-            Topic::Logs(query) => query.memory_bytes(),
+            SubscriptionTopic::Logs(query) => query.memory_bytes(),
             _ => 0,
         };
-        let memory = self.memory.hold(size_of::<Subscription>() + query_bytes)?;
+        let memory = self
+            .memory_budget
+            .reserve_without_exemption(size_of::<Subscription>() + query_bytes)?;
 
         let (next_height, after_log_index) = self.start_position(source, &topic, after).await?;
-        let id = subscriber.add(&self.salt, &topic)?;
-        subscriber.opened.lock().push(Subscription {
+        let id = subscriber.add(&self.id_salt, &topic)?;
+        subscriber.newly_opened.lock().push(Subscription {
             id,
             topic,
             next_height,
             after_log_index,
-            _memory: memory,
+            _memory_reservation: memory,
         });
         source.encode(&U128::from(id))
     }
@@ -234,13 +236,13 @@ impl Subscriptions {
     async fn start_position<S: BlockSource>(
         &self,
         source: &S,
-        topic: &Topic,
+        topic: &SubscriptionTopic,
         after: Option<After>,
     ) -> Result<(u64, Option<u64>), S::Error> {
         let head = source.latest().await?;
         let Some(after) = after else {
             return Ok(match topic {
-                Topic::Logs(query) => (query.first_to_report(head), None),
+                SubscriptionTopic::Logs(query) => (query.first_to_report(head), None),
                 _ => (head + 1, None),
             });
         };
@@ -253,7 +255,7 @@ impl Subscriptions {
         // The subtraction saturates because the block may have become visible since the head was
         // read.
         let age = head.saturating_sub(height);
-        let max_lag = self.max_lag;
+        let max_lag = self.max_lag_blocks;
         if age >= max_lag {
             let text = format!(
                 "limit exceeded: block {height} is {age} blocks old, and a subscription can begin {max_lag} blocks back; \
@@ -263,7 +265,7 @@ impl Subscriptions {
         }
 
         Ok(match (topic, after.log_index) {
-            (Topic::Logs(_), Some(Quantity(index))) => (height, Some(index)),
+            (SubscriptionTopic::Logs(_), Some(Quantity(index))) => (height, Some(index)),
             _ => (height + 1, None),
         })
     }

@@ -28,11 +28,11 @@ use axolotl_service::{
     http_server::{
         BodyBudget, Connection,
         websocket::{
-            CloseCode, ControlFrame, End, MessageReader, Received, Stop, Stream, control_frame,
-            is_there,
+            CloseCode, ControlFrame, MessageReader, Stream, WebSocketCloseReason, WebSocketInput,
+            WriterStopReason, control_frame, is_client_alive,
         },
     },
-    rpc_access::Grant,
+    rpc_access::AccessGrant,
 };
 use bytes::Bytes;
 use tokio::{
@@ -44,9 +44,11 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument;
 
-pub use self::message::Message;
-use self::publisher::{Publisher, Wakeup};
-use crate::{answers::AnswerBudget, feed::Feed, source::EventSource, subscriptions::Subscriber};
+pub use self::message::WebSocketAnswer;
+use self::publisher::{PublisherWakeup, SubscriptionPublisher};
+use crate::{
+    answers::AnswerBudget, feed::NotificationFeed, source::EventSource, subscriptions::Subscriber,
+};
 
 /// Default time between two pings.
 pub const PING_INTERVAL: Duration = Duration::from_secs(30);
@@ -62,48 +64,48 @@ const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The server behind one connection.
 pub trait Backend: EventSource + Clone + Send + 'static {
     /// Returns the rights of the token that opened the connection.
-    fn grant(&self) -> &Grant;
+    fn grant(&self) -> &AccessGrant;
 
     /// Answers a message. Returns `None` if it held only JSON-RPC notifications (calls without id).
     fn answer(
         &self,
         body: Bytes,
         subscriber: Subscriber,
-    ) -> impl Future<Output = Option<Message>> + Send;
+    ) -> impl Future<Output = Option<WebSocketAnswer>> + Send;
 }
 
 /// Limits and budgets of a server's WebSocket connections.
 pub struct SocketConfig {
     /// The server's name in close frames.
-    pub name: &'static str,
+    pub server_name: &'static str,
     /// Memory for incoming messages.
-    pub bodies: BodyBudget,
+    pub body_budget: BodyBudget,
     /// Largest incoming message.
     pub max_body_bytes: usize,
     /// Time for a message to arrive.
     pub body_timeout: Duration,
     /// Memory for notifications.
-    pub notifications: Arc<AnswerBudget>,
+    pub notification_budget: Arc<AnswerBudget>,
     /// Blocks that a subscription may lag before its connection is closed.
-    pub max_lag: u64,
+    pub max_lag_blocks: u64,
     /// Time between two pings; a client that sent nothing in between is disconnected.
     pub ping_interval: Duration,
     /// Cancelled when the server shuts down.
-    pub closing: CancellationToken,
+    pub shutdown: CancellationToken,
 }
 
 /// What a server's WebSocket connections share.
-pub struct SocketServer {
+pub struct WebSocketServer {
     config: SocketConfig,
-    feed: Feed,
+    feed: NotificationFeed,
 }
 
-impl SocketServer {
+impl WebSocketServer {
     /// Creates a server without connections.
     pub fn new(config: SocketConfig) -> Self {
         Self {
             config,
-            feed: Feed::default(),
+            feed: NotificationFeed::default(),
         }
     }
 
@@ -115,7 +117,7 @@ impl SocketServer {
         reader: &mut MessageReader<ReadHalf<Stream>>,
         writer: &mut WriteHalf<Stream>,
     ) {
-        let session = Session {
+        let session = WebSocketSession {
             server: self,
             backend,
             connection,
@@ -126,7 +128,7 @@ impl SocketServer {
 
         let (sender, outgoing) = mpsc::channel(1);
         let stop = tokio::select! {
-            () = session.read(reader, sender) => Stop::Broken,
+            () = session.read(reader, sender) => WriterStopReason::Broken,
             stop = session.write(writer, outgoing) => stop,
         };
         stop.close(writer, reader).await;
@@ -134,22 +136,22 @@ impl SocketServer {
 }
 
 /// Work for the writer.
-enum Outgoing<T> {
+enum WebSocketWriterJob<T> {
     /// An answer, and the subscriptions that start after it.
-    Answer(Message, Subscriber),
-    Notifications(Wakeup<T>),
+    Answer(WebSocketAnswer, Subscriber),
+    Notifications(PublisherWakeup<T>),
     /// An encoded ping or pong frame.
     Control(Vec<u8>),
-    End(End),
+    End(WebSocketCloseReason),
 }
 
 /// An item in the writer's channel. It is boxed because each connection's channel allocates room
 /// for dozens of items.
-type Queued<B> = Box<Outgoing<<B as EventSource>::Transaction>>;
+type Queued<B> = Box<WebSocketWriterJob<<B as EventSource>::Transaction>>;
 
 /// One connection.
-struct Session<'a, B> {
-    server: &'a SocketServer,
+struct WebSocketSession<'a, B> {
+    server: &'a WebSocketServer,
     backend: &'a B,
     connection: &'a Connection,
     subscriber: Subscriber,
@@ -158,7 +160,7 @@ struct Session<'a, B> {
     call_permits: Arc<Semaphore>,
 }
 
-impl<B: Backend> Session<'_, B> {
+impl<B: Backend> WebSocketSession<'_, B> {
     /// Reads the client's messages, and spawns a task to answer each.
     ///
     /// Never returns. It asks the writer to end the connection instead, so that the connection ends
@@ -178,7 +180,11 @@ impl<B: Backend> Session<'_, B> {
                 .await
                 .expect("the semaphore is never closed");
             let received = reader
-                .next(&config.bodies, config.max_body_bytes, config.body_timeout)
+                .next(
+                    &config.body_budget,
+                    config.max_body_bytes,
+                    config.body_timeout,
+                )
                 .await;
             self.has_input_since_ping.store(true, Ordering::Relaxed);
 
@@ -186,7 +192,7 @@ impl<B: Backend> Session<'_, B> {
             while calls.try_join_next().is_some() {}
 
             match received {
-                Ok(Received::Message(body)) => {
+                Ok(WebSocketInput::Message(body)) => {
                     let backend = self.backend.clone();
                     let sender = sender.clone();
                     let subscriber = self.subscriber.next_message();
@@ -196,24 +202,26 @@ impl<B: Backend> Session<'_, B> {
                         let body = Bytes::from_owner(body);
                         if let Some(answer) = backend.answer(body, subscriber.clone()).await {
                             let _ = sender
-                                .send(Outgoing::Answer(answer, subscriber).into())
+                                .send(WebSocketWriterJob::Answer(answer, subscriber).into())
                                 .await;
                         }
                         drop((busy_guard, permit));
                     };
                     calls.spawn(answering.in_current_span());
                 }
-                Ok(Received::Ping(payload)) => {
+                Ok(WebSocketInput::Ping(payload)) => {
                     let pong = control_frame(&ControlFrame::Pong(&payload));
-                    let _ = sender.send(Outgoing::Control(pong).into()).await;
+                    let _ = sender.send(WebSocketWriterJob::Control(pong).into()).await;
                 }
-                Ok(Received::Pong) => {}
-                Ok(Received::Close) => break End::new(CloseCode::Normal, ""),
-                Err(error) => break End::from(error),
+                Ok(WebSocketInput::Pong) => {}
+                Ok(WebSocketInput::Close) => {
+                    break WebSocketCloseReason::new(CloseCode::Normal, "");
+                }
+                Err(error) => break WebSocketCloseReason::from(error),
             }
         };
 
-        let _ = sender.send(Outgoing::End(end).into()).await;
+        let _ = sender.send(WebSocketWriterJob::End(end).into()).await;
         std::future::pending::<()>().await;
     }
 
@@ -222,14 +230,14 @@ impl<B: Backend> Session<'_, B> {
         &self,
         stream: &mut WriteHalf<Stream>,
         mut queue: mpsc::Receiver<Queued<B>>,
-    ) -> Stop {
-        let SocketServer { config, feed } = self.server;
-        let mut publisher = Publisher::new(
+    ) -> WriterStopReason {
+        let WebSocketServer { config, feed } = self.server;
+        let mut publisher = SubscriptionPublisher::new(
             self.backend,
             &self.subscriber,
             feed,
-            &config.notifications,
-            config.max_lag,
+            &config.notification_budget,
+            config.max_lag_blocks,
         );
         let mut ping = interval_at(Instant::now() + config.ping_interval, config.ping_interval);
         ping.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -241,18 +249,18 @@ impl<B: Backend> Session<'_, B> {
             let required_method = publisher.is_active().then_some("eth_subscribe");
             let next = tokio::select! {
                 () = grant.withdrawn(required_method) => {
-                    return End::new(CloseCode::Policy, "the token has expired, was revoked, or may no longer subscribe").into();
+                    return WebSocketCloseReason::new(CloseCode::Policy, "the token has expired, was revoked, or may no longer subscribe").into();
                 }
-                () = config.closing.cancelled() => {
-                    return End::new(CloseCode::Away, format!("the {} is shutting down", config.name)).into();
+                () = config.shutdown.cancelled() => {
+                    return WebSocketCloseReason::new(CloseCode::Away, format!("the {} is shutting down", config.server_name)).into();
                 }
                 Some(next) = queue.recv() => *next,
-                wakeup = publisher.wait() => Outgoing::Notifications(wakeup),
+                wakeup = publisher.wait() => WebSocketWriterJob::Notifications(wakeup),
                 _ = ping.tick() => {
-                    if !is_there(&self.has_input_since_ping, &self.call_permits) {
-                        return End::new(CloseCode::Policy, "no answer to a ping").into();
+                    if !is_client_alive(&self.has_input_since_ping, &self.call_permits) {
+                        return WebSocketCloseReason::new(CloseCode::Policy, "no answer to a ping").into();
                     }
-                    Outgoing::Control(control_frame(&ControlFrame::Ping))
+                    WebSocketWriterJob::Control(control_frame(&ControlFrame::Ping))
                 }
             };
 
@@ -261,7 +269,7 @@ impl<B: Backend> Session<'_, B> {
             let sent = tokio::select! {
                 biased;
                 sent = sending => sent,
-                () = withdrawal_deadline(grant, required_method) => Err(Stop::Broken),
+                () = withdrawal_deadline(grant, required_method) => Err(WriterStopReason::Broken),
             };
             if let Err(stop) = sent {
                 return stop;
@@ -276,21 +284,21 @@ impl<B: Backend> Session<'_, B> {
 }
 
 /// Waits until the token has been withdrawn for so long that a write in progress must be abandoned.
-async fn withdrawal_deadline(grant: &Grant, required_method: Option<&str>) {
+async fn withdrawal_deadline(grant: &AccessGrant, required_method: Option<&str>) {
     grant.withdrawn(required_method).await;
     sleep(WITHDRAWAL_TIMEOUT).await;
 }
 
 /// Writes one item of the writer's work to the socket, and flushes it.
 async fn send<S: EventSource>(
-    next: Outgoing<S::Transaction>,
-    publisher: &mut Publisher<'_, S>,
+    next: WebSocketWriterJob<S::Transaction>,
+    publisher: &mut SubscriptionPublisher<'_, S>,
     stream: &mut WriteHalf<Stream>,
-) -> Result<(), Stop> {
+) -> Result<(), WriterStopReason> {
     let mut out = BufWriter::with_capacity(WRITE_BUFFER_BYTES, stream);
     let written = async {
         match next {
-            Outgoing::Answer(message, subscriber) => {
+            WebSocketWriterJob::Answer(message, subscriber) => {
                 // Start new subscriptions before the client learns their ids, so that it misses
                 // none of the transactions that it then sends.
                 publisher.update(subscriber.take_opened()).await;
@@ -300,14 +308,14 @@ async fn send<S: EventSource>(
                 publisher.update(subscriber.take_opened()).await;
                 Ok(())
             }
-            Outgoing::Notifications(wakeup) => publisher.publish(wakeup, &mut out).await,
-            Outgoing::Control(frame) => Ok(out.write_all(&frame).await?),
-            Outgoing::End(end) => Err(end.into()),
+            WebSocketWriterJob::Notifications(wakeup) => publisher.publish(wakeup, &mut out).await,
+            WebSocketWriterJob::Control(frame) => Ok(out.write_all(&frame).await?),
+            WebSocketWriterJob::End(end) => Err(end.into()),
         }
     }
     .await;
 
-    if !matches!(written, Err(Stop::Broken)) {
+    if !matches!(written, Err(WriterStopReason::Broken)) {
         out.flush().await?;
     }
     written

@@ -7,4 +7,4 @@
 pub mod staged;
 mod summary;
 
-pub use summary::{Funds, GenesisSummary, SummaryFault};
+pub use summary::{Funds, GenesisSummary, GenesisSummaryFault};

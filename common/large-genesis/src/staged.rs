@@ -17,7 +17,7 @@ use axolotl_common::{
     genesis::{GenesisDocument, text_after_accounts},
     text_hash::HashedPrefix,
 };
-use axolotl_files::{At, FileError, read_if_there, remove_if_there, sync_dir, write_atomic};
+use axolotl_files::{At, FileError, read_if_exists, remove_if_exists, sync_dir, write_atomic};
 use serde::{Deserialize, Serialize};
 
 use crate::{Funds, GenesisSummary};
@@ -53,7 +53,7 @@ pub struct StagedAccounts {
 pub fn complete(directory: &Path, genesis: &GenesisDocument) -> Result<(), FileError> {
     let text_path = directory.join(TEXT);
     let record_path = directory.join(RECORD);
-    let staged = read_if_there(&record_path, MAX_RECORD_BYTES)?
+    let staged = read_if_exists(&record_path, MAX_RECORD_BYTES)?
         .and_then(|bytes| serde_json::from_slice::<StagedAccounts>(&bytes).ok());
 
     // The staged text belongs to this genesis if appending the other fields gives the genesis hash.
@@ -81,6 +81,6 @@ pub fn complete(directory: &Path, genesis: &GenesisDocument) -> Result<(), FileE
         sync_dir(directory)?;
     }
 
-    remove_if_there(&record_path)?;
-    remove_if_there(&text_path).map(drop)
+    remove_if_exists(&record_path)?;
+    remove_if_exists(&text_path).map(drop)
 }

@@ -43,7 +43,7 @@ pub struct GenesisSummary {
 
 /// Why a summary is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum SummaryFault {
+pub enum GenesisSummaryFault {
     /// The summary's fields differ from those of the document with this hash.
     #[error("the genesis {0} has other fields")]
     OtherFields(Hash),
@@ -76,7 +76,9 @@ impl GenesisSummary {
     ///
     /// # Errors
     /// When the text is neither.
-    pub fn or_document(text: &[u8]) -> Result<(GenesisDocument, Option<Self>), SummaryFault> {
+    pub fn or_document(
+        text: &[u8],
+    ) -> Result<(GenesisDocument, Option<Self>), GenesisSummaryFault> {
         match serde_json::from_slice::<Self>(text) {
             Ok(summary) => Ok((summary.check()?, Some(summary))),
             Err(_) => Ok((GenesisDocument::parse(text)?, None)),
@@ -107,11 +109,11 @@ impl GenesisSummary {
     ///
     /// # Errors
     /// When the fields do not match the hash, or do not form a valid genesis.
-    pub fn check(&self) -> Result<GenesisDocument, SummaryFault> {
+    pub fn check(&self) -> Result<GenesisDocument, GenesisSummaryFault> {
         let computed_hash = text_after_accounts(&self.document)
             .and_then(|suffix| self.accounts.hash_with(suffix.as_bytes()));
         if computed_hash != Some(self.hash) {
-            return Err(SummaryFault::OtherFields(self.hash));
+            return Err(GenesisSummaryFault::OtherFields(self.hash));
         }
 
         let document = self.document.clone();

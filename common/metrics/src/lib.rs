@@ -1,6 +1,6 @@
 //! Registers metrics, and keeps a declaration of each.
 //!
-//! Each part of a program has a function that passes its metrics to a [`Catalog`]. That function is
+//! Each part of a program has a function that passes its metrics to a [`MetricCatalog`]. That function is
 //! the only place that defines their names, labels and help texts. Tests compare `docs/metrics.md`,
 //! the alerts and the dashboards with the declarations.
 //!
@@ -50,18 +50,18 @@ impl fmt::Display for MetricType {
 
 /// Declaration of one metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Declaration {
+pub struct MetricDeclaration {
     /// Name, as queries use it.
     pub name: &'static str,
     /// Type.
     pub metric_type: MetricType,
     /// Names of its labels.
-    pub labels: &'static [&'static str],
+    pub label_names: &'static [&'static str],
     /// Help text, without the final period.
     pub help: &'static str,
 }
 
-impl Declaration {
+impl MetricDeclaration {
     /// Returns whether a time series with this name belongs to the metric.
     pub fn has_series(&self, series: &str) -> bool {
         match (self.metric_type, series.strip_prefix(self.name)) {
@@ -74,17 +74,17 @@ impl Declaration {
 
 /// Registers metrics, and keeps their declarations.
 #[derive(Debug)]
-pub struct Catalog<'a> {
+pub struct MetricCatalog<'a> {
     registry: &'a mut Registry,
-    declared: Vec<Declaration>,
+    declarations: Vec<MetricDeclaration>,
 }
 
-impl<'a> Catalog<'a> {
+impl<'a> MetricCatalog<'a> {
     /// Returns a catalog that registers metrics in `registry`.
     pub fn new(registry: &'a mut Registry) -> Self {
         Self {
             registry,
-            declared: Vec::new(),
+            declarations: Vec::new(),
         }
     }
 
@@ -136,37 +136,37 @@ impl<'a> Catalog<'a> {
         };
         self.registry.register(registered_name, help, metric);
 
-        self.declared.push(Declaration {
+        self.declarations.push(MetricDeclaration {
             name,
             metric_type,
-            labels,
+            label_names: labels,
             help,
         });
     }
 
     /// Returns the declarations, in the order of registration.
-    pub fn declared(self) -> Vec<Declaration> {
-        self.declared
+    pub fn declared(self) -> Vec<MetricDeclaration> {
+        self.declarations
     }
 }
 
 /// Returns what `declare` declares, without keeping the metrics.
-pub fn declarations(declare: impl FnOnce(&mut Catalog<'_>)) -> Vec<Declaration> {
+pub fn declarations(declare: impl FnOnce(&mut MetricCatalog<'_>)) -> Vec<MetricDeclaration> {
     let mut registry = Registry::default();
-    let mut catalog = Catalog::new(&mut registry);
+    let mut catalog = MetricCatalog::new(&mut registry);
     declare(&mut catalog);
     catalog.declared()
 }
 
 /// Returns a Markdown table of metrics, sorted by name.
-pub fn table(declared: &[Declaration]) -> String {
-    let mut sorted: Vec<&Declaration> = declared.iter().collect();
+pub fn table(declared: &[MetricDeclaration]) -> String {
+    let mut sorted: Vec<&MetricDeclaration> = declared.iter().collect();
     sorted.sort_by_key(|declaration| declaration.name);
 
     let mut text = "| Metric | Type | Labels | Meaning |\n|---|---|---|---|\n".to_owned();
     for metric in sorted {
         let labels = metric
-            .labels
+            .label_names
             .iter()
             .map(|label| format!("`{label}`"))
             .collect::<Vec<_>>()
@@ -183,13 +183,13 @@ pub fn table(declared: &[Declaration]) -> String {
 
 /// Returns the lines of a scrape that start with [`PREFIX`], but whose metric is not declared or is
 /// declared with other labels.
-pub fn undeclared(declared: &[Declaration], scraped: &str) -> Vec<String> {
+pub fn undeclared(declared: &[MetricDeclaration], scraped: &str) -> Vec<String> {
     let is_declared = |line: &str| {
         let name = line.split(['{', ' ']).next().unwrap_or_default();
         declared
             .iter()
             .find(|metric| metric.has_series(name))
-            .is_some_and(|metric| label_names(line).eq(metric.labels.iter().copied()))
+            .is_some_and(|metric| label_names(line).eq(metric.label_names.iter().copied()))
     };
 
     scraped
@@ -212,7 +212,7 @@ fn label_names(line: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Returns a message for each violation of a convention of Prometheus or of this repository.
-pub fn faults(declared: &[Declaration]) -> Vec<String> {
+pub fn faults(declared: &[MetricDeclaration]) -> Vec<String> {
     let mut names = BTreeSet::new();
     let mut faults = Vec::new();
     for metric in declared {

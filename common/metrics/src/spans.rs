@@ -14,7 +14,7 @@ use std::{
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 
-use super::Catalog;
+use super::MetricCatalog;
 
 /// Limit on the spans that wait for export: four seconds at 1,000 transfers a second, or 1.5 MB.
 const MAX_QUEUED_SPANS: usize = 16_384;
@@ -27,7 +27,7 @@ pub type TxHash = [u8; 32];
 
 /// A stage of a transaction in a node, or of a joining node until it votes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Stage {
+pub enum TraceStage {
     /// The call in which a client submitted the transaction. Only one node has this span.
     Rpc,
     /// Waiting in the pool.
@@ -53,7 +53,7 @@ pub enum Stage {
     Epoch,
 }
 
-impl Stage {
+impl TraceStage {
     /// Returns the name of the span.
     pub const fn name(self) -> &'static str {
         match self {
@@ -72,7 +72,7 @@ impl Stage {
     }
 
     /// Returns whether this stage is the root span of its trace.
-    pub const fn is_first(self) -> bool {
+    pub const fn is_root(self) -> bool {
         matches!(self, Self::Rpc | Self::Join)
     }
 
@@ -87,13 +87,13 @@ impl Stage {
 
 /// The time that a transaction or a joining node spent in one stage.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Span {
+pub struct TraceSpan {
     /// Hash of the transaction, or a hash that identifies the join. Its first 16 bytes are the
-    /// trace id, and the next 8 are the id of the [root span](Stage::is_first). Processes can
+    /// trace id, and the next 8 are the id of the [root span](TraceStage::is_root). Processes can
     /// therefore add to one trace without exchanging ids.
-    pub trace: TxHash,
+    pub trace_hash: TxHash,
     /// The stage that the span measures.
-    pub stage: Stage,
+    pub stage: TraceStage,
     /// When the stage started.
     pub start: SystemTime,
     /// When the stage ended.
@@ -106,27 +106,27 @@ pub struct Span {
 #[derive(Clone, Copy, Debug)]
 pub struct BlockTimes {
     /// When the node started to build or to execute the block.
-    pub began: Instant,
+    pub started_at: Instant,
     /// When the execution of the block ended.
-    pub executed: Instant,
+    pub executed_at: Instant,
     /// Whether this node built the block.
-    pub is_own: bool,
+    pub is_built_locally: bool,
 }
 
 #[derive(Debug)]
-struct Inner {
+struct SpanCollectorInner {
     /// A transaction is traced if bytes 8 to 15 of its hash, as a number, do not exceed this value.
     sampling_threshold: u64,
-    queued_spans: Mutex<Vec<Span>>,
-    pool_arrivals: Mutex<BTreeMap<TxHash, Instant>>,
+    queued_spans: Mutex<Vec<TraceSpan>>,
+    pool_arrival_times: Mutex<BTreeMap<TxHash, Instant>>,
 }
 
 /// Collects spans, or does nothing if tracing is off, as it is by default. Clones share the spans.
 #[derive(Clone, Debug, Default)]
-pub struct Spans {
-    inner: Option<Arc<Inner>>,
-    sent: Counter,
-    dropped: Counter,
+pub struct SpanCollector {
+    inner: Option<Arc<SpanCollectorInner>>,
+    sent_spans: Counter,
+    dropped_spans: Counter,
 }
 
 /// Converts a past instant to wall-clock time.
@@ -135,7 +135,7 @@ fn to_wall_clock(instant: Instant) -> SystemTime {
     now.checked_sub(instant.elapsed()).unwrap_or(now)
 }
 
-impl Inner {
+impl SpanCollectorInner {
     fn is_sampled(&self, transaction: &TxHash) -> bool {
         // Sample by the lower half of the trace id, as OpenTelemetry's TraceIdRatioBased does.
         let mut lower_half = [0; 8];
@@ -144,13 +144,13 @@ impl Inner {
     }
 }
 
-impl Spans {
+impl SpanCollector {
     /// Creates a collector that traces this share of the transactions, from 0 to 1.
     pub fn new(share: f64) -> Self {
-        let inner = Inner {
+        let inner = SpanCollectorInner {
             sampling_threshold: (share * u64::MAX as f64) as u64,
             queued_spans: Mutex::default(),
-            pool_arrivals: Mutex::default(),
+            pool_arrival_times: Mutex::default(),
         };
         Self {
             inner: Some(Arc::new(inner)),
@@ -159,22 +159,22 @@ impl Spans {
     }
 
     /// Returns the shared state if tracing is on and the transaction is sampled.
-    fn inner_if_sampled(&self, transaction: &TxHash) -> Option<&Inner> {
+    fn inner_if_sampled(&self, transaction: &TxHash) -> Option<&SpanCollectorInner> {
         let inner = self.inner.as_deref()?;
         inner.is_sampled(transaction).then_some(inner)
     }
 
     /// Adds a span that ends now, if the transaction is sampled.
-    pub fn add(&self, transaction: TxHash, stage: Stage, start: Instant) {
+    pub fn add(&self, transaction: TxHash, stage: TraceStage, start: Instant) {
         self.add_until(transaction, stage, start, Instant::now());
     }
 
-    fn add_until(&self, transaction: TxHash, stage: Stage, start: Instant, end: Instant) {
+    fn add_until(&self, transaction: TxHash, stage: TraceStage, start: Instant, end: Instant) {
         if self.inner_if_sampled(&transaction).is_some() {
             // Read the wall clock only once: two readings may put the end before the start.
             let wall_start = to_wall_clock(start);
-            self.push(Span {
-                trace: transaction,
+            self.push(TraceSpan {
+                trace_hash: transaction,
                 stage,
                 start: wall_start,
                 end: wall_start + end.saturating_duration_since(start),
@@ -184,14 +184,14 @@ impl Spans {
     }
 
     /// Adds a span regardless of sampling. Drops it if the queue is full.
-    pub fn push(&self, span: Span) {
+    pub fn push(&self, span: TraceSpan) {
         let Some(inner) = &self.inner else {
             return;
         };
 
         let mut queue = inner.queued_spans.lock();
         if queue.len() >= MAX_QUEUED_SPANS {
-            self.dropped.inc();
+            self.dropped_spans.inc();
         } else {
             queue.push(span);
         }
@@ -200,7 +200,7 @@ impl Spans {
     /// Records that a transaction has just entered the pool.
     pub fn pooled(&self, transaction: TxHash) {
         if let Some(inner) = self.inner_if_sampled(&transaction) {
-            let mut arrivals = inner.pool_arrivals.lock();
+            let mut arrivals = inner.pool_arrival_times.lock();
             if arrivals.len() >= MAX_POOL_ARRIVALS {
                 // Evict an arbitrary entry. Otherwise transactions that no block includes would
                 // fill the map for ever.
@@ -225,36 +225,36 @@ impl Spans {
         };
 
         let now = Instant::now();
-        let included_at = times.map_or(began, |times| times.began);
-        let executed_at = times.map_or(began, |times| times.executed);
+        let included_at = times.map_or(began, |times| times.started_at);
+        let executed_at = times.map_or(began, |times| times.executed_at);
 
         for transaction in transactions {
             if !inner.is_sampled(&transaction) {
                 continue;
             }
 
-            let arrived_at = inner.pool_arrivals.lock().remove(&transaction);
+            let arrived_at = inner.pool_arrival_times.lock().remove(&transaction);
             if let Some(arrived_at) = arrived_at {
                 // The transaction may have reached the pool after the block that includes it.
                 let end = included_at.max(arrived_at);
-                self.add_until(transaction, Stage::Pool, arrived_at, end);
+                self.add_until(transaction, TraceStage::Pool, arrived_at, end);
             }
 
             if let Some(times) = times {
-                let stage = if times.is_own {
-                    Stage::Proposal
+                let stage = if times.is_built_locally {
+                    TraceStage::Proposal
                 } else {
-                    Stage::Execution
+                    TraceStage::Execution
                 };
                 self.add_until(transaction, stage, included_at, executed_at);
             }
 
-            self.add_until(transaction, Stage::Commit, executed_at, now);
+            self.add_until(transaction, TraceStage::Commit, executed_at, now);
         }
     }
 
     /// Takes up to `max_spans` spans from the queue, the oldest first.
-    pub fn take(&self, max_spans: usize) -> Vec<Span> {
+    pub fn take(&self, max_spans: usize) -> Vec<TraceSpan> {
         let Some(inner) = &self.inner else {
             return Vec::new();
         };
@@ -266,32 +266,32 @@ impl Spans {
 
     /// Counts spans that the trace collector accepted.
     pub fn sent(&self, count: usize) {
-        self.sent.inc_by(count as u64);
+        self.sent_spans.inc_by(count as u64);
     }
 
     /// Counts spans that could not be delivered to the trace collector.
-    pub fn lost(&self, count: usize) {
-        self.dropped.inc_by(count as u64);
+    pub fn count_dropped(&self, count: usize) {
+        self.dropped_spans.inc_by(count as u64);
     }
 
     /// Returns how many spans were dropped.
     pub fn dropped(&self) -> u64 {
-        self.dropped.get()
+        self.dropped_spans.get()
     }
 
     /// Declares and registers the metrics.
-    pub fn declare(&self, catalog: &mut Catalog<'_>) {
+    pub fn declare(&self, catalog: &mut MetricCatalog<'_>) {
         catalog.counter(
             "axolotl_trace_spans_sent_total",
             &[],
             "Spans that the collector of traces took",
-            self.sent.clone(),
+            self.sent_spans.clone(),
         );
         catalog.counter(
             "axolotl_trace_spans_dropped_total",
             &[],
             "Spans that were dropped because the collector of traces was away or too slow",
-            self.dropped.clone(),
+            self.dropped_spans.clone(),
         );
     }
 }

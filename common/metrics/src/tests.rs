@@ -5,7 +5,7 @@ use prometheus_client::{
 
 use super::*;
 
-fn declare(catalog: &mut Catalog<'_>) {
+fn declare(catalog: &mut MetricCatalog<'_>) {
     let calls = Counter::<u64>::default();
     catalog.counter("axolotl_calls_total", &[], "Calls", calls);
     let height = Gauge::<i64>::default();
@@ -15,9 +15,9 @@ fn declare(catalog: &mut Catalog<'_>) {
 }
 
 #[test]
-fn series_have_the_names_that_are_declared() {
+fn exported_series_match_the_declared_metrics() {
     let mut registry = Registry::default();
-    let mut catalog = Catalog::new(&mut registry);
+    let mut catalog = MetricCatalog::new(&mut registry);
     declare(&mut catalog);
     let declared = catalog.declared();
     let mut text = String::new();
@@ -40,11 +40,11 @@ fn series_have_the_names_that_are_declared() {
 }
 
 #[test]
-fn other_names_and_labels_are_found() {
-    let declared = [Declaration {
+fn series_with_an_undeclared_name_or_wrong_labels_are_reported() {
+    let declared = [MetricDeclaration {
         name: "axolotl_calls_total",
         metric_type: MetricType::Counter,
-        labels: &["method", "code"],
+        label_names: &["method", "code"],
         help: "Calls",
     }];
     let text = "# HELP axolotl_other Other.\n\
@@ -57,7 +57,7 @@ fn other_names_and_labels_are_found() {
 }
 
 #[test]
-fn names_against_the_conventions_are_found() {
+fn metrics_that_break_the_naming_conventions_are_reported() {
     assert_eq!(faults(&declarations(declare)), Vec::<String>::new());
     let bad = declarations(|catalog| {
         let counter = Counter::<u64>::default;

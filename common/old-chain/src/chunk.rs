@@ -79,7 +79,7 @@ pub struct CopiedBlock {
 }
 
 #[derive(Serialize)]
-struct Line<'a> {
+struct BlockJsonLine<'a> {
     rule: HashRule,
     header: &'a Map<String, Value>,
     transactions: &'a [Value],
@@ -96,9 +96,9 @@ struct LineStart<Header> {
 /// The chunk that is being filled.
 #[derive(Default)]
 pub(crate) struct ChunkBuilder {
-    pub(crate) lines: Vec<u8>,
+    pub(crate) block_json_lines: Vec<u8>,
     pub(crate) block_count: u32,
-    log_keys: BTreeSet<B256>,
+    log_filter_keys: BTreeSet<B256>,
 }
 
 impl ChunkBuilder {
@@ -108,43 +108,44 @@ impl ChunkBuilder {
             block.header.remove("parentHash");
         }
 
-        let line = Line {
-            rule: block.rule,
+        let line = BlockJsonLine {
+            rule: block.hash_rule,
             header: &block.header,
             transactions: &block.transactions,
             receipts: &block.receipts,
         };
-        serde_json::to_writer(&mut self.lines, &line).expect("JSON can be written to memory");
-        self.lines.push(b'\n');
+        serde_json::to_writer(&mut self.block_json_lines, &line)
+            .expect("JSON can be written to memory");
+        self.block_json_lines.push(b'\n');
 
         self.block_count += 1;
-        self.log_keys.extend(block.log_keys);
+        self.log_filter_keys.extend(block.log_filter_keys);
     }
 
     pub(crate) fn is_full(&self) -> bool {
-        self.block_count >= MAX_BLOCKS || self.lines.len() >= TARGET_CHUNK_BYTES
+        self.block_count >= MAX_BLOCKS || self.block_json_lines.len() >= TARGET_CHUNK_BYTES
     }
 
     pub(crate) fn log_filter(&self) -> Vec<u8> {
-        log_filter::build(&self.log_keys)
+        log_filter::build(&self.log_filter_keys)
     }
 }
 
 /// A chunk that was read. Its methods return `None` if a line is not what the builder writes.
-pub(crate) struct Chunk {
+pub(crate) struct DecompressedChunk {
     pub(crate) first_height: u64,
-    pub(crate) lines: String,
+    pub(crate) block_json_lines: String,
 }
 
-impl Chunk {
+impl DecompressedChunk {
     pub(crate) fn body(&self, height: u64) -> Option<Body> {
         let line_index = usize::try_from(height.checked_sub(self.first_height)?).ok()?;
-        serde_json::from_str(self.lines.lines().nth(line_index)?).ok()
+        serde_json::from_str(self.block_json_lines.lines().nth(line_index)?).ok()
     }
 
     /// Returns each height with its body.
     pub(crate) fn bodies(&self) -> impl Iterator<Item = (u64, Option<Body>)> {
-        let bodies = self.lines.lines().map(serde_json::from_str);
+        let bodies = self.block_json_lines.lines().map(serde_json::from_str);
         (self.first_height..).zip(bodies.map(Result::ok))
     }
 
@@ -160,15 +161,15 @@ impl Chunk {
 
     /// Returns the lines with their recomputed hashes. Each block's hash is the next block's parent
     /// hash, so the lines must be hashed in order.
-    fn hashed_lines(&self) -> impl Iterator<Item = Option<HashedLine<'_>>> {
+    fn hashed_lines(&self) -> impl Iterator<Item = Option<HashedBlockLine<'_>>> {
         let mut previous_hash = None;
-        self.lines.lines().map(move |line| {
+        self.block_json_lines.lines().map(move |line| {
             let LineStart::<HeaderFields> { rule, mut header } = serde_json::from_str(line).ok()?;
             header.parent_hash = previous_hash.take().or(header.parent_hash);
 
             let hash = header.hash(rule)?;
             previous_hash = Some(hash);
-            Some(HashedLine {
+            Some(HashedBlockLine {
                 line,
                 hash,
                 parent_hash: header.parent_hash?,
@@ -177,13 +178,13 @@ impl Chunk {
     }
 }
 
-struct HashedLine<'a> {
+struct HashedBlockLine<'a> {
     line: &'a str,
     hash: B256,
     parent_hash: B256,
 }
 
-impl HashedLine<'_> {
+impl HashedBlockLine<'_> {
     fn block(&self) -> Option<CopiedBlock> {
         let start: LineStart<Map<String, Value>> = serde_json::from_str(self.line).ok()?;
         let mut header = start.header;

@@ -8,7 +8,7 @@ use crate::{ProofFault, manifest::MANIFEST};
 
 /// Why a copy cannot be read or extended.
 #[derive(Debug, thiserror::Error)]
-pub enum CopyError {
+pub enum ChainCopyError {
     /// A file is missing, or the system refused an operation.
     #[error(transparent)]
     File(#[from] FileError),
@@ -54,7 +54,7 @@ pub enum CopyError {
     Unindexed(u64),
 }
 
-impl CopyError {
+impl ChainCopyError {
     pub(crate) fn damaged(path: &Path) -> Self {
         Self::Damaged(path.to_owned())
     }

@@ -9,7 +9,7 @@ use std::{
 
 use axolotl_files::{At, FileError, sync_dir};
 
-use crate::CopyError;
+use crate::ChainCopyError;
 
 /// Extension of a file that is still being written.
 pub(crate) const PARTIAL_EXTENSION: &str = "partial";
@@ -18,23 +18,27 @@ pub(crate) const PARTIAL_EXTENSION: &str = "partial";
 pub(crate) struct SealedFile {
     file: File,
     path: PathBuf,
-    length: u64,
+    length_bytes: u64,
 }
 
 impl SealedFile {
     /// Opens a file, and reports it as damaged unless it has `length` bytes.
-    pub(crate) fn open(path: PathBuf, length: u64) -> Result<Self, CopyError> {
+    pub(crate) fn open(path: PathBuf, length: u64) -> Result<Self, ChainCopyError> {
         let file = File::open(&path).at("open", &path)?;
         if file.metadata().at("stat", &path)?.len() != length {
-            return Err(CopyError::Damaged(path));
+            return Err(ChainCopyError::Damaged(path));
         }
-        Ok(Self { file, path, length })
+        Ok(Self {
+            file,
+            path,
+            length_bytes: length,
+        })
     }
 
     /// Returns a part of the file. `offset` and `length` may come from damaged bytes, so they are
     /// checked before anything is allocated.
-    pub(crate) fn read(&self, offset: u64, length: u64) -> Result<Vec<u8>, CopyError> {
-        if offset.saturating_add(length) > self.length {
+    pub(crate) fn read(&self, offset: u64, length: u64) -> Result<Vec<u8>, ChainCopyError> {
+        if offset.saturating_add(length) > self.length_bytes {
             return Err(self.damaged());
         }
 
@@ -45,17 +49,17 @@ impl SealedFile {
         Ok(bytes)
     }
 
-    pub(crate) fn damaged(&self) -> CopyError {
-        CopyError::damaged(&self.path)
+    pub(crate) fn damaged(&self) -> ChainCopyError {
+        ChainCopyError::damaged(&self.path)
     }
 }
 
 /// A file that is being written under a temporary name. Its mode follows the umask, because the
 /// gateway that reads it usually runs as another user.
 pub(crate) struct PartialFile {
-    out: BufWriter<File>,
+    writer: BufWriter<File>,
     path: PathBuf,
-    length: u64,
+    length_bytes: u64,
 }
 
 impl PartialFile {
@@ -64,25 +68,25 @@ impl PartialFile {
         let path = directory.join(kind).with_extension(PARTIAL_EXTENSION);
         let file = File::create(&path).at("create", &path)?;
         Ok(Self {
-            out: BufWriter::new(file),
+            writer: BufWriter::new(file),
             path,
-            length: 0,
+            length_bytes: 0,
         })
     }
 
     pub(crate) fn length(&self) -> u64 {
-        self.length
+        self.length_bytes
     }
 
     pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<(), FileError> {
-        self.length += bytes.len() as u64;
-        self.out.write_all(bytes).at("write", &self.path)
+        self.length_bytes += bytes.len() as u64;
+        self.writer.write_all(bytes).at("write", &self.path)
     }
 
     /// Makes the file durable under its final name.
     pub(crate) fn seal(mut self, name: &str) -> Result<(), FileError> {
-        self.out.flush().at("write", &self.path)?;
-        self.out.get_ref().sync_all().at("sync", &self.path)?;
+        self.writer.flush().at("write", &self.path)?;
+        self.writer.get_ref().sync_all().at("sync", &self.path)?;
 
         fs::rename(&self.path, self.path.with_file_name(name)).at("rename", &self.path)?;
         sync_dir(&self.path.with_file_name("."))

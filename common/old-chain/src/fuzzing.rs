@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 
 use crate::{
     ProvenBlock,
-    chunk::{Chunk, ChunkBuilder},
+    chunk::{ChunkBuilder, DecompressedChunk},
     manifest::Manifest,
     sample::{CHAIN_ID, SampleChain},
 };
@@ -19,10 +19,10 @@ pub fn answers(bytes: &[u8]) -> Option<Vec<u8>> {
 
     let mut builder = ChunkBuilder::default();
     builder.push(block);
-    let lines = String::from_utf8(builder.lines).expect("JSON is UTF-8");
-    let read_back = Chunk {
+    let lines = String::from_utf8(builder.block_json_lines).expect("JSON is UTF-8");
+    let read_back = DecompressedChunk {
         first_height: 0,
-        lines,
+        block_json_lines: lines,
     }
     .block(0);
     assert_eq!(read_back.map(|block| block.hash), Some(hash));
@@ -34,9 +34,9 @@ pub fn stored(bytes: &[u8]) -> Option<Vec<u8>> {
     let lines = String::from_utf8(bytes.to_vec()).ok()?;
     let is_manifest = Manifest::decode(&lines, Path::new("")).is_ok();
 
-    let chunk = Chunk {
+    let chunk = DecompressedChunk {
         first_height: 0,
-        lines,
+        block_json_lines: lines,
     };
     let mut is_chunk = false;
     for block in chunk.blocks().filter_map(|(_, block)| block) {
@@ -63,5 +63,8 @@ pub fn stored_samples() -> Vec<Vec<u8>> {
     for transfers in [0, 1] {
         builder.push(chain.next_block(transfers).proven());
     }
-    vec![builder.lines, Manifest::new(CHAIN_ID).encode().into_bytes()]
+    vec![
+        builder.block_json_lines,
+        Manifest::new(CHAIN_ID).encode().into_bytes(),
+    ]
 }

@@ -16,7 +16,7 @@ use alloy_primitives::B256;
 use crc32c::crc32c_append;
 
 use crate::{
-    CopyError,
+    ChainCopyError,
     files::{PartialFile, SealedFile, decode_numbers, encode_numbers},
     manifest::{IndexInfo, Span},
 };
@@ -33,15 +33,15 @@ const MEAN_ENTRIES_PER_BUCKET: u32 = 128;
 
 /// The prefix of a block's or transaction's hash, and the height of the block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Entry {
-    key: [u8; KEY_BYTES],
+pub(crate) struct HashIndexEntry {
+    hash_prefix: [u8; KEY_BYTES],
     height: u64,
 }
 
-impl Entry {
+impl HashIndexEntry {
     pub(crate) fn new(hash: &B256, height: u64) -> Self {
         Self {
-            key: key_of(hash),
+            hash_prefix: key_of(hash),
             height,
         }
     }
@@ -81,8 +81,8 @@ impl IndexInfo {
 pub(crate) fn write(
     directory: &Path,
     span: Span,
-    mut entries: Vec<Entry>,
-) -> Result<IndexInfo, CopyError> {
+    mut entries: Vec<HashIndexEntry>,
+) -> Result<IndexInfo, ChainCopyError> {
     entries.sort_unstable();
     let info = IndexInfo {
         span,
@@ -101,7 +101,7 @@ pub(crate) fn merge(
     directory: &Path,
     older: &IndexInfo,
     newer: &IndexInfo,
-) -> Result<IndexInfo, CopyError> {
+) -> Result<IndexInfo, ChainCopyError> {
     let info = IndexInfo {
         span: Span {
             first: older.span.first,
@@ -111,8 +111,8 @@ pub(crate) fn merge(
     };
     let mut writer = IndexWriter::create(directory, info)?;
 
-    let mut older_cursor = EntryCursor::new(Index::open(directory, older)?);
-    let mut newer_cursor = EntryCursor::new(Index::open(directory, newer)?);
+    let mut older_cursor = HashIndexCursor::new(HashIndexFile::open(directory, older)?);
+    let mut newer_cursor = HashIndexCursor::new(HashIndexFile::open(directory, newer)?);
     loop {
         let lower_cursor = match (older_cursor.peek()?, newer_cursor.peek()?) {
             (None, None) => return writer.seal(),
@@ -137,7 +137,7 @@ struct IndexWriter {
 }
 
 impl IndexWriter {
-    fn create(directory: &Path, info: IndexInfo) -> Result<Self, CopyError> {
+    fn create(directory: &Path, info: IndexInfo) -> Result<Self, ChainCopyError> {
         Ok(Self {
             file: PartialFile::create(directory, "index")?,
             info,
@@ -147,19 +147,19 @@ impl IndexWriter {
         })
     }
 
-    fn push(&mut self, entry: Entry) -> Result<(), CopyError> {
-        self.advance_to(self.info.bucket_of(entry.key))?;
+    fn push(&mut self, entry: HashIndexEntry) -> Result<(), ChainCopyError> {
+        self.advance_to(self.info.bucket_of(entry.hash_prefix))?;
 
         // The offset fits in a `u32`: each block has an entry, so the offset is less than the
         // number of entries.
         let height_offset = (entry.height - self.info.span.first) as u32;
-        self.pending_entries.extend(entry.key);
+        self.pending_entries.extend(entry.hash_prefix);
         self.pending_entries.extend(height_offset.to_le_bytes());
         Ok(())
     }
 
     /// Writes all remaining buckets before `bucket`, including empty ones.
-    fn advance_to(&mut self, bucket: u32) -> Result<(), CopyError> {
+    fn advance_to(&mut self, bucket: u32) -> Result<(), ChainCopyError> {
         while self.current_bucket < bucket {
             let first_entry = (self.file.length() / ENTRY_BYTES as u64) as u32;
             let entries = (self.pending_entries.len() / ENTRY_BYTES) as u32;
@@ -176,7 +176,7 @@ impl IndexWriter {
         Ok(())
     }
 
-    fn seal(mut self) -> Result<IndexInfo, CopyError> {
+    fn seal(mut self) -> Result<IndexInfo, ChainCopyError> {
         self.advance_to(self.info.bucket_count())?;
         self.file.write(&self.bucket_directory)?;
         self.file.seal(&self.info.span.file_name(EXTENSION))?;
@@ -185,13 +185,13 @@ impl IndexWriter {
 }
 
 /// An open index file.
-pub(crate) struct Index {
+pub(crate) struct HashIndexFile {
     file: SealedFile,
     info: IndexInfo,
 }
 
-impl Index {
-    pub(crate) fn open(directory: &Path, info: &IndexInfo) -> Result<Self, CopyError> {
+impl HashIndexFile {
+    pub(crate) fn open(directory: &Path, info: &IndexInfo) -> Result<Self, ChainCopyError> {
         let path = directory.join(info.span.file_name(EXTENSION));
         Ok(Self {
             file: SealedFile::open(path, info.bytes())?,
@@ -200,19 +200,19 @@ impl Index {
     }
 
     /// Returns the heights of the blocks that may have a hash.
-    pub(crate) fn heights_of(&self, hash: &B256) -> Result<Vec<u64>, CopyError> {
+    pub(crate) fn heights_of(&self, hash: &B256) -> Result<Vec<u64>, ChainCopyError> {
         let key = key_of(hash);
         let entries = self.read_bucket(self.info.bucket_of(key))?;
-        let matching = entries.into_iter().filter(|entry| entry.key == key);
+        let matching = entries.into_iter().filter(|entry| entry.hash_prefix == key);
         Ok(matching.map(|entry| entry.height).collect())
     }
 
     /// Verifies the checksum of every bucket.
-    pub(crate) fn check(&self) -> Result<(), CopyError> {
+    pub(crate) fn check(&self) -> Result<(), ChainCopyError> {
         (0..self.info.bucket_count()).try_for_each(|bucket| self.read_bucket(bucket).map(drop))
     }
 
-    fn read_bucket(&self, bucket: u32) -> Result<Vec<Entry>, CopyError> {
+    fn read_bucket(&self, bucket: u32) -> Result<Vec<HashIndexEntry>, ChainCopyError> {
         let row_offset = self.info.directory_offset() + u64::from(bucket) * DIRECTORY_ROW_BYTES;
         let row = self.file.read(row_offset, DIRECTORY_ROW_BYTES)?;
         let [first_entry, entries, checksum] = decode_numbers(&row);
@@ -225,8 +225,8 @@ impl Index {
 
         let decode = |entry: &[u8]| {
             let [height_offset] = decode_numbers(&entry[KEY_BYTES..]);
-            Entry {
-                key: std::array::from_fn(|i| entry[i]),
+            HashIndexEntry {
+                hash_prefix: std::array::from_fn(|i| entry[i]),
                 height: self.info.span.first.saturating_add(height_offset.into()),
             }
         };
@@ -235,32 +235,36 @@ impl Index {
 }
 
 /// Reads the entries of an index file in ascending order.
-struct EntryCursor {
-    index: Index,
+struct HashIndexCursor {
+    index: HashIndexFile,
     next_bucket: u32,
     /// The remaining entries of the bucket that was read last, with the lowest entry at the end.
-    entries: Vec<Entry>,
+    remaining_bucket_entries: Vec<HashIndexEntry>,
 }
 
-impl EntryCursor {
-    fn new(index: Index) -> Self {
+impl HashIndexCursor {
+    fn new(index: HashIndexFile) -> Self {
         Self {
             index,
             next_bucket: 0,
-            entries: Vec::new(),
+            remaining_bucket_entries: Vec::new(),
         }
     }
 
-    fn peek(&mut self) -> Result<Option<Entry>, CopyError> {
-        while self.entries.is_empty() && self.next_bucket < self.index.info.bucket_count() {
-            self.entries = self.index.read_bucket(self.next_bucket)?;
-            self.entries.reverse();
+    fn peek(&mut self) -> Result<Option<HashIndexEntry>, ChainCopyError> {
+        while self.remaining_bucket_entries.is_empty()
+            && self.next_bucket < self.index.info.bucket_count()
+        {
+            self.remaining_bucket_entries = self.index.read_bucket(self.next_bucket)?;
+            self.remaining_bucket_entries.reverse();
             self.next_bucket += 1;
         }
-        Ok(self.entries.last().copied())
+        Ok(self.remaining_bucket_entries.last().copied())
     }
 
-    fn pop(&mut self) -> Entry {
-        self.entries.pop().expect("the caller has seen an entry")
+    fn pop(&mut self) -> HashIndexEntry {
+        self.remaining_bucket_entries
+            .pop()
+            .expect("the caller has seen an entry")
     }
 }

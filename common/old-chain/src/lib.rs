@@ -36,9 +36,9 @@ mod writer;
 
 pub use self::{
     chunk::{Body, CopiedBlock},
-    error::CopyError,
-    log_filter::LogFilter,
+    error::ChainCopyError,
+    log_filter::ChunkLogFilter,
     proof::{ProofFault, ProvenBlock, check_block_hash, is_private, raw_transaction},
     reader::ChainCopy,
-    writer::CopyWriter,
+    writer::ChainCopyWriter,
 };

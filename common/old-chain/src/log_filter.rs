@@ -18,9 +18,9 @@ const MIN_BYTES: usize = 16;
 
 /// Which addresses and topics a run of blocks may have in its logs.
 #[derive(Clone, Copy, Debug)]
-pub struct LogFilter<'a>(pub(crate) &'a [u8]);
+pub struct ChunkLogFilter<'a>(pub(crate) &'a [u8]);
 
-impl LogFilter<'_> {
+impl ChunkLogFilter<'_> {
     /// Returns whether there is any log.
     pub(crate) fn has_logs(&self) -> bool {
         !self.0.is_empty()

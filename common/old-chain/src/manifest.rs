@@ -6,7 +6,7 @@ use alloy_primitives::{B256, hex};
 use axolotl_files::{At, FileError};
 use serde::{Deserialize, Serialize};
 
-use crate::{CopyError, files::PartialFile};
+use crate::{ChainCopyError, files::PartialFile};
 
 /// Name of the manifest.
 pub(crate) const MANIFEST: &str = "history.json";
@@ -92,7 +92,7 @@ impl Manifest {
     }
 
     /// Reads the manifest of a directory, if it has one.
-    pub(crate) fn load(directory: &Path) -> Result<Option<Self>, CopyError> {
+    pub(crate) fn load(directory: &Path) -> Result<Option<Self>, ChainCopyError> {
         let path = directory.join(MANIFEST);
         if !path.try_exists().at("stat", &path)? {
             return Ok(None);
@@ -103,19 +103,19 @@ impl Manifest {
     }
 
     /// Decodes the text of the file at `path`.
-    pub(crate) fn decode(text: &str, path: &Path) -> Result<Self, CopyError> {
-        let damaged = |_| CopyError::damaged(path);
+    pub(crate) fn decode(text: &str, path: &Path) -> Result<Self, ChainCopyError> {
+        let damaged = |_| ChainCopyError::damaged(path);
         let Version { format } = serde_json::from_str(text).map_err(damaged)?;
         if format > FORMAT {
             let path = path.to_owned();
-            return Err(CopyError::NewerFormat { path, format });
+            return Err(ChainCopyError::NewerFormat { path, format });
         }
 
         let Document {
             checksum, manifest, ..
         } = serde_json::from_str(text).map_err(damaged)?;
         if format != FORMAT || checksum != manifest.checksum() {
-            return Err(CopyError::damaged(path));
+            return Err(ChainCopyError::damaged(path));
         }
         Ok(manifest)
     }

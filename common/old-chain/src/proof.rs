@@ -67,13 +67,13 @@ pub struct ProvenBlock {
     /// The hashes of its transactions.
     pub transaction_hashes: Vec<B256>,
     pub(crate) parent_hash: B256,
-    pub(crate) rule: HashRule,
+    pub(crate) hash_rule: HashRule,
     /// The block without `transactions`.
     pub(crate) header: Map<String, Value>,
     pub(crate) transactions: Vec<Value>,
     pub(crate) receipts: Vec<Value>,
     /// The hashes of the addresses and topics in its logs.
-    pub(crate) log_keys: BTreeSet<B256>,
+    pub(crate) log_filter_keys: BTreeSet<B256>,
 }
 
 /// The fields of a block beside its header and its transactions.
@@ -95,17 +95,21 @@ struct StatedPosition {
 
 /// The real position of a transaction or receipt, against which its fields are checked.
 #[derive(Clone, Copy)]
-struct ActualPosition {
-    part: &'static str,
+struct ActualTransactionPosition {
+    object_kind: &'static str,
     block_hash: B256,
     block_number: u64,
-    index: usize,
+    transaction_index: usize,
 }
 
-impl ActualPosition {
+impl ActualTransactionPosition {
     /// Reports `field` as wrong unless `is_valid` holds.
     fn require(&self, field: &'static str, is_valid: bool) -> Result<(), ProofFault> {
-        let Self { part, index, .. } = *self;
+        let Self {
+            object_kind: part,
+            transaction_index: index,
+            ..
+        } = *self;
         is_valid
             .then_some(())
             .ok_or(ProofFault::Field { part, index, field })
@@ -124,7 +128,7 @@ impl ActualPosition {
     fn check_position(&self, json: &Value) -> Result<(), ProofFault> {
         let stated = StatedPosition::deserialize(json)?;
         let number = U64::from(self.block_number);
-        let index = U64::from(self.index);
+        let index = U64::from(self.transaction_index);
 
         self.compare("blockHash", stated.block_hash, self.block_hash)?;
         self.compare("blockNumber", stated.block_number, number)?;
@@ -177,11 +181,11 @@ impl ProvenBlock {
         }
 
         let number = header.number.to();
-        let position_of = |part, index| ActualPosition {
-            part,
+        let position_of = |part, index| ActualTransactionPosition {
+            object_kind: part,
             block_hash: hash,
             block_number: number,
-            index,
+            transaction_index: index,
         };
 
         let base_fee = header.base_fee_per_gas.unwrap_or_default().to();
@@ -205,11 +209,11 @@ impl ProvenBlock {
             hash,
             transaction_hashes: proven_txs.iter().map(|tx| tx.hash).collect(),
             parent_hash: header.parent_hash.ok_or(ProofFault::HeaderHash)?,
-            rule,
+            hash_rule: rule,
             header: block,
             transactions,
             receipts,
-            log_keys,
+            log_filter_keys: log_keys,
         })
     }
 

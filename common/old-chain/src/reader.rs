@@ -9,9 +9,9 @@ use alloy_primitives::B256;
 use serde_json::{Value, value::RawValue};
 
 use crate::{
-    Body, CopiedBlock, CopyError, LogFilter, ProvenBlock,
-    chunk::Chunk,
-    index::Index,
+    Body, ChainCopyError, ChunkLogFilter, CopiedBlock, ProvenBlock,
+    chunk::DecompressedChunk,
+    index::HashIndexFile,
     manifest::{Manifest, SegmentInfo},
     segment::Segment,
 };
@@ -34,9 +34,9 @@ impl ChainCopy {
     }
 
     /// Opens the copy in a directory.
-    pub fn open(directory: &Path) -> Result<Self, CopyError> {
-        let manifest =
-            Manifest::load(directory)?.ok_or_else(|| CopyError::NoCopy(directory.to_owned()))?;
+    pub fn open(directory: &Path) -> Result<Self, ChainCopyError> {
+        let manifest = Manifest::load(directory)?
+            .ok_or_else(|| ChainCopyError::NoCopy(directory.to_owned()))?;
         Ok(Self::new(directory.to_owned(), manifest))
     }
 
@@ -59,7 +59,7 @@ impl ChainCopy {
     }
 
     /// Checks that each file is there, and has its length.
-    pub fn check_files(&self) -> Result<(), CopyError> {
+    pub fn check_files(&self) -> Result<(), ChainCopyError> {
         for info in &self.manifest.segments {
             Segment::file(&self.directory, info)?;
         }
@@ -67,7 +67,7 @@ impl ChainCopy {
     }
 
     /// Returns the hash of the block at a height.
-    pub fn hash_at(&self, height: u64) -> Result<B256, CopyError> {
+    pub fn hash_at(&self, height: u64) -> Result<B256, ChainCopyError> {
         let span = self.segment_at(height)?.span;
         if span.last == height {
             return Ok(span.hash);
@@ -76,18 +76,18 @@ impl ChainCopy {
     }
 
     /// Returns the block at a height.
-    pub fn block(&self, height: u64) -> Result<CopiedBlock, CopyError> {
-        self.read(height, Chunk::block)
+    pub fn block(&self, height: u64) -> Result<CopiedBlock, ChainCopyError> {
+        self.read(height, DecompressedChunk::block)
     }
 
     /// Returns the transactions and receipts of the block at a height. This is faster than
     /// [`Self::block`], because no header is hashed.
-    pub fn body(&self, height: u64) -> Result<Body, CopyError> {
-        self.read(height, Chunk::body)
+    pub fn body(&self, height: u64) -> Result<Body, ChainCopyError> {
+        self.read(height, DecompressedChunk::body)
     }
 
     /// Returns the block with a hash, and its height.
-    pub fn find_block(&self, hash: &B256) -> Result<Option<(u64, CopiedBlock)>, CopyError> {
+    pub fn find_block(&self, hash: &B256) -> Result<Option<(u64, CopiedBlock)>, ChainCopyError> {
         for height in self.candidate_heights(hash)? {
             let block = self.block(height)?;
             if block.hash == *hash {
@@ -98,7 +98,7 @@ impl ChainCopy {
     }
 
     /// Returns the body that has the transaction with a hash, and the transaction's index in it.
-    pub fn find_transaction(&self, hash: &B256) -> Result<Option<(Body, usize)>, CopyError> {
+    pub fn find_transaction(&self, hash: &B256) -> Result<Option<(Body, usize)>, ChainCopyError> {
         for height in self.candidate_heights(hash)? {
             let body = self.body(height)?;
             let hashes = body.transaction_hashes();
@@ -111,10 +111,10 @@ impl ChainCopy {
 
     /// Visits the logs at these heights in order, skipping each chunk whose filter fails
     /// `may_match`. Most visited logs still do not match, so `visit` must check each one.
-    pub fn search_logs<E: From<CopyError>>(
+    pub fn search_logs<E: From<ChainCopyError>>(
         &self,
         heights: RangeInclusive<u64>,
-        may_match: impl Fn(LogFilter<'_>) -> bool,
+        may_match: impl Fn(ChunkLogFilter<'_>) -> bool,
         mut visit: impl FnMut(&RawValue) -> Result<(), E>,
     ) -> Result<(), E> {
         // Fail unless the copy has the whole range, or a partial result would look complete.
@@ -148,9 +148,9 @@ impl ChainCopy {
     ///
     /// Success proves only that all blocks are ancestors of the last block. The caller must compare
     /// the hash of the last block with a trusted hash.
-    pub fn verify(&self, mut visit: impl FnMut(&ProvenBlock)) -> Result<(), CopyError> {
+    pub fn verify(&self, mut visit: impl FnMut(&ProvenBlock)) -> Result<(), ChainCopyError> {
         let indexes = self.open_indexes()?;
-        indexes.iter().try_for_each(Index::check)?;
+        indexes.iter().try_for_each(HashIndexFile::check)?;
 
         let mut tip: Option<(u64, B256)> = None;
         for info in &self.manifest.segments {
@@ -160,7 +160,7 @@ impl ChainCopy {
                     let block = prove_again(number, block.ok_or_else(|| segment.damaged())?)?;
                     let is_child = |parent| parent == (number.wrapping_sub(1), block.parent_hash);
                     if block.number != number || !tip.is_none_or(is_child) {
-                        return Err(CopyError::Unlinked(number));
+                        return Err(ChainCopyError::Unlinked(number));
                     }
 
                     self.check_is_searchable(&block, &indexes, filter)?;
@@ -181,11 +181,15 @@ impl ChainCopy {
     fn check_is_searchable(
         &self,
         block: &ProvenBlock,
-        indexes: &[Index],
-        filter: LogFilter<'_>,
-    ) -> Result<(), CopyError> {
-        let unindexed = || CopyError::Unindexed(block.number);
-        if !block.log_keys.iter().all(|key| filter.may_contain(key)) {
+        indexes: &[HashIndexFile],
+        filter: ChunkLogFilter<'_>,
+    ) -> Result<(), ChainCopyError> {
+        let unindexed = || ChainCopyError::Unindexed(block.number);
+        if !block
+            .log_filter_keys
+            .iter()
+            .all(|key| filter.may_contain(key))
+        {
             return Err(unindexed());
         }
 
@@ -202,17 +206,21 @@ impl ChainCopy {
         Ok(())
     }
 
-    fn segment_at(&self, height: u64) -> Result<&SegmentInfo, CopyError> {
+    fn segment_at(&self, height: u64) -> Result<&SegmentInfo, ChainCopyError> {
         let segments = &self.manifest.segments;
         let position = segments.partition_point(|info| info.span.last < height);
         segments
             .get(position)
             .filter(|info| info.span.first <= height)
-            .ok_or(CopyError::Lacks(height))
+            .ok_or(ChainCopyError::Lacks(height))
     }
 
     /// Reads the chunk that holds a height, and returns what `pick` extracts from the chunk.
-    fn read<T>(&self, height: u64, pick: fn(&Chunk, u64) -> Option<T>) -> Result<T, CopyError> {
+    fn read<T>(
+        &self,
+        height: u64,
+        pick: fn(&DecompressedChunk, u64) -> Option<T>,
+    ) -> Result<T, ChainCopyError> {
         let segment = Segment::open(&self.directory, self.segment_at(height)?)?;
         let info = segment
             .chunks
@@ -224,19 +232,19 @@ impl ChainCopy {
         pick(&chunk, height).ok_or_else(|| segment.damaged())
     }
 
-    fn open_indexes(&self) -> Result<Vec<Index>, CopyError> {
+    fn open_indexes(&self) -> Result<Vec<HashIndexFile>, ChainCopyError> {
         self.manifest
             .indexes
             .iter()
-            .map(|info| Index::open(&self.directory, info))
+            .map(|info| HashIndexFile::open(&self.directory, info))
             .collect()
     }
 
     /// Returns the heights of the blocks that may have a hash.
-    fn candidate_heights(&self, hash: &B256) -> Result<Vec<u64>, CopyError> {
+    fn candidate_heights(&self, hash: &B256) -> Result<Vec<u64>, ChainCopyError> {
         let mut heights = Vec::new();
         for info in &self.manifest.indexes {
-            heights.extend(Index::open(&self.directory, info)?.heights_of(hash)?);
+            heights.extend(HashIndexFile::open(&self.directory, info)?.heights_of(hash)?);
         }
 
         // After a reorganization, an entry may point beyond the last block.
@@ -246,7 +254,7 @@ impl ChainCopy {
 }
 
 /// Reassembles the old node's answers from a stored block, and proves them.
-fn prove_again(number: u64, block: CopiedBlock) -> Result<ProvenBlock, CopyError> {
+fn prove_again(number: u64, block: CopiedBlock) -> Result<ProvenBlock, ChainCopyError> {
     let parse_all = |list: &[Box<RawValue>]| -> Vec<Value> {
         let parse = |json: &RawValue| serde_json::from_str(json.get()).unwrap_or_default();
         list.iter().map(|json| parse(json)).collect()
@@ -256,5 +264,5 @@ fn prove_again(number: u64, block: CopiedBlock) -> Result<ProvenBlock, CopyError
     let transactions = parse_all(&block.body.transactions);
     full_block.insert("transactions".to_owned(), transactions.into());
     ProvenBlock::new(full_block, parse_all(&block.body.receipts))
-        .map_err(|fault| CopyError::Unproven { number, fault })
+        .map_err(|fault| ChainCopyError::Unproven { number, fault })
 }

@@ -69,11 +69,11 @@ impl SampleChain {
     pub fn next_block(&mut self, transfers: u64) -> SampleBlock {
         let number = self.next_height;
         let transfers: Vec<_> = (0..transfers)
-            .map(|index| Transfer::new(number, index))
+            .map(|index| SampleTransfer::new(number, index))
             .collect();
         let signed: Vec<_> = transfers
             .iter()
-            .map(|transfer| transfer.signed.clone())
+            .map(|transfer| transfer.signed_transaction.clone())
             .collect();
         let receipts: Vec<_> = transfers
             .iter()
@@ -148,15 +148,15 @@ impl SampleChain {
     }
 }
 
-struct Transfer {
+struct SampleTransfer {
     height: u64,
-    index: u64,
+    transaction_index: u64,
     from: Address,
-    signed: TxEnvelope,
+    signed_transaction: TxEnvelope,
     log: Log,
 }
 
-impl Transfer {
+impl SampleTransfer {
     fn new(height: u64, index: u64) -> Self {
         let to = recipient(height, index);
         let amount = B256::left_padding_from(&noise("amount", [height, index])[..4]);
@@ -176,9 +176,9 @@ impl Transfer {
         let event = keccak256("Transfer(address,address,uint256)");
         Self {
             height,
-            index,
+            transaction_index: index,
             from,
-            signed: unsigned.into_signed(signature).into(),
+            signed_transaction: unsigned.into_signed(signature).into(),
             log: Log::new_unchecked(TOKEN, vec![event, from.into_word(), to], amount.into()),
         }
     }
@@ -186,7 +186,7 @@ impl Transfer {
     fn receipt(&self) -> Receipt {
         Receipt {
             status: true.into(),
-            cumulative_gas_used: TRANSFER_GAS * (self.index + 1),
+            cumulative_gas_used: TRANSFER_GAS * (self.transaction_index + 1),
             logs: vec![self.log.clone()],
         }
     }
@@ -194,25 +194,25 @@ impl Transfer {
     fn with_position(&self, mut json: Value, block_hash: B256) -> Value {
         json["blockHash"] = json!(block_hash);
         json["blockNumber"] = json!(U64::from(self.height));
-        json["transactionIndex"] = json!(U64::from(self.index));
+        json["transactionIndex"] = json!(U64::from(self.transaction_index));
         json
     }
 
     fn to_json(&self, block_hash: B256) -> Value {
-        let mut json = json!(self.signed);
+        let mut json = json!(self.signed_transaction);
         json["from"] = json!(self.from);
         self.with_position(json, block_hash)
     }
 
     fn receipt_json(&self, block_hash: B256) -> Value {
         let mut log = self.with_position(json!(self.log), block_hash);
-        log["transactionHash"] = json!(self.signed.tx_hash());
-        log["logIndex"] = json!(U64::from(self.index));
+        log["transactionHash"] = json!(self.signed_transaction.tx_hash());
+        log["logIndex"] = json!(U64::from(self.transaction_index));
         log["removed"] = json!(false);
 
         let receipt = self.receipt();
         let json = json!({
-            "transactionHash": self.signed.tx_hash(),
+            "transactionHash": self.signed_transaction.tx_hash(),
             "type": "0x0",
             "status": "0x1",
             "from": self.from,

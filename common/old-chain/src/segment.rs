@@ -18,8 +18,8 @@ use crc32c::{crc32c, crc32c_append};
 use zstd::{bulk::Compressor, zstd_safe::CParameter};
 
 use crate::{
-    CopyError, LogFilter, ProvenBlock,
-    chunk::{Chunk, ChunkBuilder},
+    ChainCopyError, ChunkLogFilter, ProvenBlock,
+    chunk::{ChunkBuilder, DecompressedChunk},
     files::{PartialFile, SealedFile, decode_numbers, encode_numbers},
     manifest::{SegmentInfo, Span},
 };
@@ -56,10 +56,10 @@ const CHECKSUM_BYTES: usize = 4;
 pub(crate) struct SegmentWriter {
     file: PartialFile,
     compressor: Compressor<'static>,
-    span: Span,
-    chunk: ChunkBuilder,
-    filters: Vec<u8>,
-    table: Vec<u8>,
+    block_span: Span,
+    open_chunk: ChunkBuilder,
+    encoded_log_filters: Vec<u8>,
+    encoded_chunk_table: Vec<u8>,
 }
 
 impl SegmentWriter {
@@ -73,78 +73,79 @@ impl SegmentWriter {
         Ok(Self {
             file: PartialFile::create(directory, "blocks")?,
             compressor,
-            span: Span {
+            block_span: Span {
                 first,
                 last: first,
                 hash: B256::ZERO,
             },
-            chunk: ChunkBuilder::default(),
-            filters: Vec::new(),
-            table: Vec::new(),
+            open_chunk: ChunkBuilder::default(),
+            encoded_log_filters: Vec::new(),
+            encoded_chunk_table: Vec::new(),
         })
     }
 
     pub(crate) fn push(&mut self, block: ProvenBlock) -> Result<(), FileError> {
-        self.span.last = block.number;
-        self.span.hash = block.hash;
-        self.chunk.push(block);
+        self.block_span.last = block.number;
+        self.block_span.hash = block.hash;
+        self.open_chunk.push(block);
 
-        if self.chunk.is_full() {
+        if self.open_chunk.is_full() {
             self.write_chunk()?;
         }
         Ok(())
     }
 
     pub(crate) fn is_full(&self) -> bool {
-        self.span.last - self.span.first + 1 >= MAX_BLOCKS
+        self.block_span.last - self.block_span.first + 1 >= MAX_BLOCKS
             || self.file.length() >= TARGET_SEGMENT_BYTES
     }
 
     fn write_chunk(&mut self) -> Result<(), FileError> {
-        let chunk = mem::take(&mut self.chunk);
-        let uncompressed_bytes = u32::try_from(chunk.lines.len()).unwrap_or(u32::MAX);
+        let chunk = mem::take(&mut self.open_chunk);
+        let uncompressed_bytes = u32::try_from(chunk.block_json_lines.len()).unwrap_or(u32::MAX);
         let frame = if uncompressed_bytes <= MAX_UNCOMPRESSED_BYTES {
-            self.compressor.compress(&chunk.lines)
+            self.compressor.compress(&chunk.block_json_lines)
         } else {
             Err(std::io::ErrorKind::FileTooLarge.into())
         };
-        let frame = frame.at("compress", Path::new(&self.span.file_name(EXTENSION)))?;
+        let frame = frame.at("compress", Path::new(&self.block_span.file_name(EXTENSION)))?;
         let filter = chunk.log_filter();
 
-        self.table.extend(encode_numbers([
+        self.encoded_chunk_table.extend(encode_numbers([
             chunk.block_count,
             frame.len() as u32,
             uncompressed_bytes,
             crc32c(&frame),
             filter.len() as u32,
         ]));
-        self.filters.extend(filter);
+        self.encoded_log_filters.extend(filter);
         self.file.write(&frame)
     }
 
     /// Completes the file, which has at least one block.
     pub(crate) fn seal(mut self) -> Result<SegmentInfo, FileError> {
-        if self.chunk.block_count > 0 {
+        if self.open_chunk.block_count > 0 {
             self.write_chunk()?;
         }
-        let chunks = (self.table.len() / TABLE_ROW_BYTES) as u32;
+        let chunks = (self.encoded_chunk_table.len() / TABLE_ROW_BYTES) as u32;
 
-        let trailer_bytes = self.filters.len() + self.table.len() + 2 * CHECKSUM_BYTES;
+        let trailer_bytes =
+            self.encoded_log_filters.len() + self.encoded_chunk_table.len() + 2 * CHECKSUM_BYTES;
         let mut filters = encode_numbers([SKIPPABLE_FRAME_MAGIC, trailer_bytes as u32]);
-        filters.extend(&self.filters);
+        filters.extend(&self.encoded_log_filters);
 
-        let mut table = self.table;
+        let mut table = self.encoded_chunk_table;
         table.extend(crc32c(&filters).to_le_bytes());
-        table.extend(crc32c_append(self.span.checksum_seed(), &table).to_le_bytes());
+        table.extend(crc32c_append(self.block_span.checksum_seed(), &table).to_le_bytes());
 
         self.file.write(&filters)?;
         self.file.write(&table)?;
         let info = SegmentInfo {
-            span: self.span,
+            span: self.block_span,
             chunks,
             bytes: self.file.length(),
         };
-        self.file.seal(&self.span.file_name(EXTENSION))?;
+        self.file.seal(&self.block_span.file_name(EXTENSION))?;
         Ok(info)
     }
 }
@@ -152,11 +153,11 @@ impl SegmentWriter {
 /// A chunk's location in its segment, decoded from a row of the segment's table.
 pub(crate) struct ChunkInfo {
     pub(crate) heights: RangeInclusive<u64>,
-    offset: u64,
+    file_offset: u64,
     compressed_bytes: u32,
     uncompressed_bytes: u32,
     checksum: u32,
-    filter_bytes: u32,
+    log_filter_bytes: u32,
 }
 
 /// An open segment, whose table was checked.
@@ -171,12 +172,12 @@ pub(crate) struct Segment {
 
 impl Segment {
     /// Opens the file, and checks its length.
-    pub(crate) fn file(directory: &Path, info: &SegmentInfo) -> Result<SealedFile, CopyError> {
+    pub(crate) fn file(directory: &Path, info: &SegmentInfo) -> Result<SealedFile, ChainCopyError> {
         SealedFile::open(directory.join(info.span.file_name(EXTENSION)), info.bytes)
     }
 
     /// Opens the segment, and reads the table at its end.
-    pub(crate) fn open(directory: &Path, info: &SegmentInfo) -> Result<Self, CopyError> {
+    pub(crate) fn open(directory: &Path, info: &SegmentInfo) -> Result<Self, ChainCopyError> {
         let file = Self::file(directory, info)?;
         let rows_bytes = info.chunks as usize * TABLE_ROW_BYTES;
         let table_bytes = (rows_bytes + 2 * CHECKSUM_BYTES) as u64;
@@ -203,11 +204,11 @@ impl Segment {
             let end = next_height.saturating_add(blocks.into());
             chunks.push(ChunkInfo {
                 heights: next_height..=end.saturating_sub(1),
-                offset,
+                file_offset: offset,
                 compressed_bytes,
                 uncompressed_bytes,
                 checksum,
-                filter_bytes,
+                log_filter_bytes: filter_bytes,
             });
 
             next_height = end;
@@ -227,28 +228,30 @@ impl Segment {
         })
     }
 
-    pub(crate) fn damaged(&self) -> CopyError {
+    pub(crate) fn damaged(&self) -> ChainCopyError {
         self.file.damaged()
     }
 
-    pub(crate) fn read(&self, info: &ChunkInfo) -> Result<Chunk, CopyError> {
-        let frame = self.file.read(info.offset, info.compressed_bytes.into())?;
+    pub(crate) fn read(&self, info: &ChunkInfo) -> Result<DecompressedChunk, ChainCopyError> {
+        let frame = self
+            .file
+            .read(info.file_offset, info.compressed_bytes.into())?;
         if crc32c(&frame) != info.checksum || info.uncompressed_bytes > MAX_UNCOMPRESSED_BYTES {
             return Err(self.damaged());
         }
 
         let plain = zstd::bulk::decompress(&frame, info.uncompressed_bytes as usize).ok();
         let lines = plain.and_then(|plain| String::from_utf8(plain).ok());
-        Ok(Chunk {
+        Ok(DecompressedChunk {
             first_height: *info.heights.start(),
-            lines: lines.ok_or_else(|| self.damaged())?,
+            block_json_lines: lines.ok_or_else(|| self.damaged())?,
         })
     }
 
     /// Visits each chunk with its log filter.
-    pub(crate) fn for_each_filter<E: From<CopyError>>(
+    pub(crate) fn for_each_filter<E: From<ChainCopyError>>(
         &self,
-        mut visit: impl FnMut(&ChunkInfo, LogFilter<'_>) -> Result<(), E>,
+        mut visit: impl FnMut(&ChunkInfo, ChunkLogFilter<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
         let filters = self
             .file
@@ -259,8 +262,8 @@ impl Segment {
 
         let mut rest = &filters[TRAILER_HEAD_BYTES..];
         for chunk in &self.chunks {
-            let (filter, later) = rest.split_at(chunk.filter_bytes as usize);
-            visit(chunk, LogFilter(filter))?;
+            let (filter, later) = rest.split_at(chunk.log_filter_bytes as usize);
+            visit(chunk, ChunkLogFilter(filter))?;
             rest = later;
         }
         Ok(())

@@ -10,7 +10,7 @@ use alloy_primitives::B256;
 use serde_json::{Value, json};
 
 use crate::{
-    ChainCopy, CopyError, CopyWriter, ProofFault, ProvenBlock,
+    ChainCopy, ChainCopyError, ChainCopyWriter, ProofFault, ProvenBlock,
     sample::{CHAIN_ID, SampleBlock, SampleChain, recipient},
 };
 
@@ -38,7 +38,7 @@ fn hash_of(json: &Value) -> B256 {
 }
 
 fn write(directory: &Path, blocks: &[SampleBlock]) {
-    let mut writer = CopyWriter::open(directory, CHAIN_ID).unwrap();
+    let mut writer = ChainCopyWriter::open(directory, CHAIN_ID).unwrap();
     for block in blocks {
         writer.append(block.proven()).unwrap();
     }
@@ -46,7 +46,7 @@ fn write(directory: &Path, blocks: &[SampleBlock]) {
 }
 
 /// Looks a block up in every way. Panics at a wrong answer, and returns an error as it is.
-fn look_up(copy: &ChainCopy, sample: &SampleBlock) -> Result<(), CopyError> {
+fn look_up(copy: &ChainCopy, sample: &SampleBlock) -> Result<(), ChainCopyError> {
     let hash = hash_of(&sample.block["hash"]);
     let (height, found) = copy.find_block(&hash)?.expect("the block is found");
     assert_eq!(copy.hash_at(height)?, hash);
@@ -64,7 +64,7 @@ fn look_up(copy: &ChainCopy, sample: &SampleBlock) -> Result<(), CopyError> {
     let mut logs = Vec::new();
     let visit = |log: &_| {
         logs.push(json!(log));
-        Ok::<_, CopyError>(())
+        Ok::<_, ChainCopyError>(())
     };
     copy.search_logs(height..=height, |_| true, visit)?;
     let expected = sample.receipts.iter();
@@ -74,7 +74,7 @@ fn look_up(copy: &ChainCopy, sample: &SampleBlock) -> Result<(), CopyError> {
 }
 
 #[test]
-fn the_recorded_chains_verify_and_give_their_answers() {
+fn copies_of_recorded_qbft_and_ibft_chains_verify_and_return_the_original_blocks() {
     for engine in ["qbft", "ibft"] {
         let directory = tempfile::tempdir().unwrap();
         let blocks = recorded(engine);
@@ -92,7 +92,7 @@ fn the_recorded_chains_verify_and_give_their_answers() {
 }
 
 #[test]
-fn a_copy_of_format_1_opens_whole() {
+fn a_chain_copy_stored_in_format_1_still_opens_verifies_and_returns_every_block() {
     let copy = ChainCopy::open(&Path::new(FORMATS).join("copy1")).unwrap();
     copy.verify(|_| {}).unwrap();
     for block in &recorded("qbft") {

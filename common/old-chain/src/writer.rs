@@ -9,12 +9,12 @@ use std::{
 };
 
 use alloy_primitives::B256;
-use axolotl_files::{At, remove_if_there};
+use axolotl_files::{At, remove_if_exists};
 
 use crate::{
-    ChainCopy, CopyError, ProvenBlock,
+    ChainCopy, ChainCopyError, ProvenBlock,
     files::PARTIAL_EXTENSION,
-    index::{self, Entry},
+    index::{self, HashIndexEntry},
     manifest::Manifest,
     segment::{self, SegmentWriter},
 };
@@ -25,28 +25,28 @@ use crate::{
 const MAX_MERGED_ENTRIES: u32 = 1 << 25;
 
 /// The only writer of a copy. Readers see its blocks after [`Self::commit`].
-pub struct CopyWriter {
+pub struct ChainCopyWriter {
     directory: PathBuf,
     manifest: Manifest,
     /// The file for the blocks since the last commit.
     open_segment: Option<SegmentWriter>,
     /// The index entries of the blocks since the last commit.
-    uncommitted_entries: Vec<Entry>,
+    uncommitted_entries: Vec<HashIndexEntry>,
     /// Height and hash of the last block that was appended.
     tip: Option<(u64, B256)>,
     _lock: File,
 }
 
-impl CopyWriter {
+impl ChainCopyWriter {
     /// Opens the copy in a directory, or starts one for the chain with this ID.
     ///
     /// # Errors
     /// When the directory has other files or another writer, or its copy is incomplete.
-    pub fn open(directory: &Path, chain_id: u64) -> Result<Self, CopyError> {
+    pub fn open(directory: &Path, chain_id: u64) -> Result<Self, ChainCopyError> {
         fs::create_dir_all(directory).at("create", directory)?;
         let lock = File::open(directory).at("open", directory)?;
         lock.try_lock()
-            .map_err(|_| CopyError::Locked(directory.to_owned()))?;
+            .map_err(|_| ChainCopyError::Locked(directory.to_owned()))?;
 
         let manifest = match Manifest::load(directory)? {
             Some(manifest) if !manifest.segments.is_empty() => manifest,
@@ -57,7 +57,7 @@ impl CopyWriter {
                     name == "lost+found" || has_extension(name, PARTIAL_EXTENSION)
                 };
                 if !file_names(directory)?.iter().all(is_harmless) {
-                    return Err(CopyError::NotEmpty(directory.to_owned()));
+                    return Err(ChainCopyError::NotEmpty(directory.to_owned()));
                 }
 
                 let manifest = Manifest::new(chain_id);
@@ -94,17 +94,19 @@ impl CopyWriter {
     /// # Errors
     /// When the block does not follow the last one, or a file cannot be written. In the latter case
     /// the blocks since the last commit are lost.
-    pub fn append(&mut self, block: ProvenBlock) -> Result<(), CopyError> {
+    pub fn append(&mut self, block: ProvenBlock) -> Result<(), ChainCopyError> {
         let is_child = |(number, hash)| block.number == number + 1 && block.parent_hash == hash;
         if !self.tip.is_none_or(is_child) {
-            return Err(CopyError::Unlinked(block.number));
+            return Err(ChainCopyError::Unlinked(block.number));
         }
 
         let mut segment = match self.open_segment.take() {
             Some(segment) => segment,
             None => SegmentWriter::create(&self.directory, block.number)?,
         };
-        let entries = block.hashes().map(|hash| Entry::new(hash, block.number));
+        let entries = block
+            .hashes()
+            .map(|hash| HashIndexEntry::new(hash, block.number));
         self.uncommitted_entries.extend(entries);
         self.tip = Some((block.number, block.hash));
         segment
@@ -121,7 +123,7 @@ impl CopyWriter {
     ///
     /// # Errors
     /// When a file cannot be written. The copy is then as after the last commit.
-    pub fn commit(&mut self) -> Result<(), CopyError> {
+    pub fn commit(&mut self) -> Result<(), ChainCopyError> {
         let Some(segment) = self.open_segment.take() else {
             return Ok(());
         };
@@ -131,7 +133,7 @@ impl CopyWriter {
     }
 
     /// Seals the segment, writes its index, and adds both files to the manifest.
-    fn add_files(&mut self, segment: SegmentWriter) -> Result<(), CopyError> {
+    fn add_files(&mut self, segment: SegmentWriter) -> Result<(), ChainCopyError> {
         let mut manifest = self.manifest.clone();
         let segment = segment.seal()?;
         manifest.segments.push(segment);
@@ -156,7 +158,7 @@ impl CopyWriter {
     ///
     /// # Errors
     /// When the manifest cannot be written.
-    pub fn rewind(&mut self, height: u64) -> Result<(), CopyError> {
+    pub fn rewind(&mut self, height: u64) -> Result<(), ChainCopyError> {
         let mut manifest = self.manifest.clone();
         manifest.segments.retain(|file| file.span.last <= height);
 
@@ -172,7 +174,7 @@ impl CopyWriter {
     }
 
     /// Saves a manifest, and removes the files that it does not list.
-    fn replace_manifest(&mut self, manifest: Manifest) -> Result<(), CopyError> {
+    fn replace_manifest(&mut self, manifest: Manifest) -> Result<(), ChainCopyError> {
         manifest.save(&self.directory)?;
         self.manifest = manifest;
 
@@ -186,7 +188,7 @@ impl CopyWriter {
 
         for name in file_names(&self.directory)? {
             if is_segment_or_index_name(&name) && !listed.contains(&name) {
-                remove_if_there(&self.directory.join(name))?;
+                remove_if_exists(&self.directory.join(name))?;
             }
         }
         Ok(())
@@ -200,7 +202,7 @@ impl CopyWriter {
     }
 }
 
-fn file_names(directory: &Path) -> Result<Vec<OsString>, CopyError> {
+fn file_names(directory: &Path) -> Result<Vec<OsString>, ChainCopyError> {
     let entries = fs::read_dir(directory).at("list", directory)?;
     let names: Result<_, _> = entries.map(|entry| Ok(entry?.file_name())).collect();
     Ok(names.at("list", directory)?)

@@ -15,14 +15,14 @@ pub enum BackupUrl {
     /// A directory on this machine.
     Directory(PathBuf),
     /// A bucket in S3-compatible storage.
-    Bucket(Bucket),
+    Bucket(S3Location),
 }
 
 /// A location in S3-compatible storage.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Bucket {
+pub struct S3Location {
     /// Name of the bucket.
-    pub name: String,
+    pub bucket_name: String,
     /// Path within the bucket, without leading or trailing slashes.
     pub prefix: String,
     /// The URL of the server, or `None` for AWS.
@@ -40,7 +40,7 @@ impl BackupUrl {
     ///
     /// # Errors
     /// When the argument is a malformed URL. The error says what was expected.
-    pub fn of_argument(path: &Path) -> Result<Self, &'static str> {
+    pub fn from_argument(path: &Path) -> Result<Self, &'static str> {
         path.to_str()
             .map_or_else(|| Ok(Self::Directory(path.to_owned())), str::parse)
     }
@@ -75,7 +75,7 @@ impl FromStr for BackupUrl {
 }
 
 /// Parses the part of a URL that follows `s3://`.
-fn parse_bucket(text: &str) -> Result<Bucket, &'static str> {
+fn parse_bucket(text: &str) -> Result<S3Location, &'static str> {
     if text.contains('@') {
         return Err("credentials do not belong in the URL; use BACKUP_CREDENTIALS_FILE");
     }
@@ -90,11 +90,11 @@ fn parse_bucket(text: &str) -> Result<Bucket, &'static str> {
         );
     }
 
-    let mut bucket = Bucket {
-        name: name.to_owned(),
+    let mut bucket = S3Location {
+        bucket_name: name.to_owned(),
         prefix: prefix.trim_matches('/').to_owned(),
         url_text: format!("s3://{text}"),
-        ..Bucket::default()
+        ..S3Location::default()
     };
 
     let url = Url::parse(&bucket.url_text)
@@ -142,7 +142,7 @@ mod tests {
         let BackupUrl::Bucket(bucket) = url else {
             panic!("{url}")
         };
-        assert_eq!((&*bucket.name, &*bucket.prefix), ("chain", "a/b"));
+        assert_eq!((&*bucket.bucket_name, &*bucket.prefix), ("chain", "a/b"));
         assert_eq!(bucket.endpoint.as_deref(), Some("http://127.0.0.1:8333"));
         assert!(!bucket.uses_instance_role);
         assert_eq!(

@@ -11,7 +11,7 @@ pub const MIN_TOKEN_LEN: usize = 16;
 pub const MAX_TOKEN_LEN: usize = 512;
 
 /// Returns the token in a request's `Authorization: Bearer` header.
-pub(crate) fn shown(headers: &HeaderMap) -> Option<&str> {
+pub(crate) fn presented_token(headers: &HeaderMap) -> Option<&str> {
     let value = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
     let (scheme, token) = value.split_once(' ')?;
     scheme
@@ -22,7 +22,7 @@ pub(crate) fn shown(headers: &HeaderMap) -> Option<&str> {
 /// The error for a text that is not a valid token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("expected {MIN_TOKEN_LEN} to {MAX_TOKEN_LEN} visible characters")]
-pub struct NoToken;
+pub struct InvalidBearerToken;
 
 /// A secret token. Its `Debug` output hides the value.
 #[derive(Clone)]
@@ -35,22 +35,24 @@ impl fmt::Debug for BearerToken {
 }
 
 impl FromStr for BearerToken {
-    type Err = NoToken;
+    type Err = InvalidBearerToken;
 
     /// Parses the content of a token file, ignoring white space around the token.
-    fn from_str(text: &str) -> Result<Self, NoToken> {
+    fn from_str(text: &str) -> Result<Self, InvalidBearerToken> {
         let token = text.trim();
         let is_valid = (MIN_TOKEN_LEN..=MAX_TOKEN_LEN).contains(&token.len())
             && token.bytes().all(|b| b.is_ascii_graphic());
-        is_valid.then(|| Self(token.to_owned())).ok_or(NoToken)
+        is_valid
+            .then(|| Self(token.to_owned()))
+            .ok_or(InvalidBearerToken)
     }
 }
 
 impl BearerToken {
     /// Returns whether a request presents this token. The comparison takes the same time for every
     /// wrong token of the right length.
-    pub fn is_shown(&self, headers: &HeaderMap) -> bool {
-        shown(headers).is_some_and(|token| self.matches(token))
+    pub fn is_presented(&self, headers: &HeaderMap) -> bool {
+        presented_token(headers).is_some_and(|token| self.matches(token))
     }
 
     /// Returns whether `presented` equals this token.
@@ -81,7 +83,7 @@ mod tests {
         let token: BearerToken = "operators-own-token\n".parse().unwrap();
         let is_shown = |value: &str| {
             let value = HeaderValue::from_str(value).unwrap();
-            token.is_shown(&HeaderMap::from_iter([(header::AUTHORIZATION, value)]))
+            token.is_presented(&HeaderMap::from_iter([(header::AUTHORIZATION, value)]))
         };
         assert!(is_shown("Bearer operators-own-token") && is_shown("bearer  operators-own-token"));
         for wrong in [
@@ -92,9 +94,9 @@ mod tests {
         ] {
             assert!(!is_shown(wrong), "{wrong}");
         }
-        assert!(!token.is_shown(&HeaderMap::new()));
+        assert!(!token.is_presented(&HeaderMap::new()));
         let shown = [(header::AUTHORIZATION, token.header())];
-        assert!(token.is_shown(&HeaderMap::from_iter(shown)));
+        assert!(token.is_presented(&HeaderMap::from_iter(shown)));
         assert!(!format!("{token:?}").contains("operators"));
         for text in ["", "short", "a token of the operator"] {
             assert!(text.parse::<BearerToken>().is_err(), "{text:?}");

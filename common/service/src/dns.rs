@@ -36,11 +36,11 @@ const MAX_NAMES: usize = 2_048;
 
 /// The cache of host names. All clients of the process share it, because some clients live for only
 /// one call.
-static NAMES: LazyLock<Mutex<HashMap<String, Entry>>> = LazyLock::new(Mutex::default);
+static NAMES: LazyLock<Mutex<HashMap<String, DnsCacheEntry>>> = LazyLock::new(Mutex::default);
 
 /// Why a name has no address.
 #[derive(Clone, Debug, thiserror::Error)]
-pub enum LookupError {
+pub enum DnsLookupError {
     /// The resolver gave up, or the name does not exist.
     #[error("DNS lookup of {name} failed: {error}")]
     Failed {
@@ -60,7 +60,7 @@ pub enum LookupError {
 type Lookup = Result<Vec<IpAddr>, Arc<io::Error>>;
 
 #[derive(Default)]
-struct Entry {
+struct DnsCacheEntry {
     last_known_addresses: Vec<IpAddr>,
     /// Receives the result of the system resolver's lookup, while one is running.
     pending_lookup: Option<watch::Receiver<Option<Lookup>>>,
@@ -68,20 +68,20 @@ struct Entry {
 
 /// Returns an error that explains the timeout of a call to `url`, if the lookup of its host is
 /// still pending and no earlier address is known.
-pub fn unanswered(url: &str) -> Option<LookupError> {
+pub fn pending_lookup_error(url: &str) -> Option<DnsLookupError> {
     let name = Url::parse(url).ok()?.domain()?.to_owned();
     let is_waiting = NAMES.lock().get(&name).is_some_and(|entry| {
         entry.pending_lookup.is_some() && entry.last_known_addresses.is_empty()
     });
-    is_waiting.then_some(LookupError::Unanswered { name })
+    is_waiting.then_some(DnsLookupError::Unanswered { name })
 }
 
 /// Returns the addresses of a host.
 ///
 /// # Errors
 /// When the name does not exist, or cannot be resolved and has no last known address.
-pub async fn lookup(name: &str) -> Result<Vec<IpAddr>, LookupError> {
-    let lookup_failed = |error| LookupError::Failed {
+pub async fn lookup(name: &str) -> Result<Vec<IpAddr>, DnsLookupError> {
+    let lookup_failed = |error| DnsLookupError::Failed {
         name: name.to_owned(),
         error,
     };

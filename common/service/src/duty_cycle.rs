@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_keep_the_work_to_its_share() {
+    fn pauses_limit_work_to_the_configured_percentage_of_time() {
         for (percent, work_ms, pauses_ms) in [
             (20, [10, 50, 5], [40, 200, 20]),
             (20, [2, 2, 2], [0, 0, 24]),

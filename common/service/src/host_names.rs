@@ -18,7 +18,7 @@ const LOCAL_SUFFIXES: [&str; 5] = [".localhost", ".local", ".internal", ".home.a
 const BROWSER_HEADERS: [&str; 4] = ["accept-language", "origin", "referer", "sec-fetch-site"];
 
 /// Returns whether a browser sent a request with these headers.
-pub fn is_of_browser(headers: &HeaderMap) -> bool {
+pub fn is_from_browser(headers: &HeaderMap) -> bool {
     BROWSER_HEADERS
         .iter()
         .any(|name| headers.contains_key(*name))

@@ -32,7 +32,7 @@ use sha2::{Digest, Sha256};
 
 use crate::{
     dns,
-    pem::Bundle,
+    pem::CertificateBundle,
     tls::{CertificateFault, fields, provider, read_pair},
     user_file,
 };
@@ -54,7 +54,7 @@ const ETCD_SUBJECT: &str = "Axolotl etcd";
 
 /// Which servers a client trusts.
 #[derive(Clone, Default)]
-pub enum Trust {
+pub enum TlsTrust {
     /// Like [`Self::Authorities`], with the CAs of the system or of `SSL_CERT_FILE`. If there are
     /// none, Mozilla's CAs are used.
     #[default]
@@ -66,17 +66,17 @@ pub enum Trust {
     /// handshake; if it returns `None`, [`Self::System`] applies.
     Registry(Arc<PinnedCaHashFn>),
     /// Servers accepted by the trust that the function returns. It is called at each handshake.
-    Reloaded(Arc<dyn Fn() -> Trust + Send + Sync>),
+    Reloaded(Arc<dyn Fn() -> TlsTrust + Send + Sync>),
     /// Servers that either of the two accepts.
-    Either(Arc<[Trust; 2]>),
+    Either(Arc<[TlsTrust; 2]>),
     /// Servers that the inner trust accepts, unless their certificate has one of these subjects.
-    Except(&'static [&'static str], Arc<Trust>),
+    Except(&'static [&'static str], Arc<TlsTrust>),
     /// Every server. This is for querying a server at an address of this machine that the server's
     /// certificate does not name.
     Everybody,
 }
 
-impl fmt::Debug for Trust {
+impl fmt::Debug for TlsTrust {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::System => "System",
@@ -91,7 +91,7 @@ impl fmt::Debug for Trust {
 }
 
 /// Returns the usable certificates of a CA file, and logs the others.
-fn usable_certificates(bundle: Bundle, path: &Path) -> Vec<CertificateDer<'static>> {
+fn usable_certificates(bundle: CertificateBundle, path: &Path) -> Vec<CertificateDer<'static>> {
     for skipped in &bundle.skipped {
         tracing::warn!("{}: a CA is not trusted: {skipped}", path.display());
     }
@@ -101,7 +101,7 @@ fn usable_certificates(bundle: Bundle, path: &Path) -> Vec<CertificateDer<'stati
 /// The value of `SSL_CERT_FILE`, which applies to every client of the process.
 static SYSTEM_BUNDLE: OnceLock<PathBuf> = OnceLock::new();
 
-/// Records the path in `SSL_CERT_FILE`, so that [`Trust::System`] reads that file like any other CA
+/// Records the path in `SSL_CERT_FILE`, so that [`TlsTrust::System`] reads that file like any other CA
 /// file. Call this before the first handshake.
 pub fn set_system_bundle(path: PathBuf) {
     SYSTEM_BUNDLE.get_or_init(|| path);
@@ -109,7 +109,7 @@ pub fn set_system_bundle(path: PathBuf) {
 
 fn system_bundle_certificates() -> Vec<CertificateDer<'static>> {
     SYSTEM_BUNDLE.get().map_or_else(Vec::new, |path| {
-        usable_certificates(Bundle::read_again(path), path)
+        usable_certificates(CertificateBundle::read_or_empty(path), path)
     })
 }
 
@@ -145,7 +145,7 @@ fn read_system_roots() -> Arc<RootCertStore> {
     Arc::new(roots)
 }
 
-impl Trust {
+impl TlsTrust {
     /// Returns trust in the CAs that `SSL_CERT_FILE` currently holds, whereas [`Self::System`]
     /// keeps the CAs that it read first. Returns `None` if the variable names no regular file.
     pub fn system_bundle_now() -> Option<Self> {
@@ -198,7 +198,7 @@ impl Trust {
             path: path.to_owned(),
             source,
         })?;
-        let bundle = Bundle::parse(&text);
+        let bundle = CertificateBundle::parse(&text);
         let first_skipped = bundle.skipped.first().copied();
 
         let mut roots = RootCertStore::empty();
@@ -221,7 +221,7 @@ impl Trust {
     ///
     /// # Errors
     /// When the file cannot be read or names no CA at the time of this call.
-    pub fn following(
+    pub fn from_file_reloading(
         path: PathBuf,
         hash_in: fn(&str) -> Option<[u8; 32]>,
     ) -> Result<Self, CertificateFault> {
@@ -273,13 +273,13 @@ fn find_pinned_ca(hash: [u8; 32], certificates: &[CertificateDer<'_>]) -> Option
 }
 
 /// The certificates that a server presents in a handshake, and the time at which to verify them.
-struct PresentedChain<'a> {
+struct PresentedCertificateChain<'a> {
     end_entity: &'a CertificateDer<'a>,
     intermediates: &'a [CertificateDer<'a>],
     now: UnixTime,
 }
 
-impl PresentedChain<'_> {
+impl PresentedCertificateChain<'_> {
     fn verify(
         &self,
         roots: Arc<RootCertStore>,
@@ -311,7 +311,7 @@ impl PresentedChain<'_> {
     }
 }
 
-impl ServerCertVerifier for Trust {
+impl ServerCertVerifier for TlsTrust {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -320,7 +320,7 @@ impl ServerCertVerifier for Trust {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let chain = PresentedChain {
+        let chain = PresentedCertificateChain {
             end_entity,
             intermediates,
             now,
@@ -391,17 +391,17 @@ impl ServerCertVerifier for Trust {
 
 /// Returns the builder of a client that trusts the system's CAs.
 pub fn builder() -> ClientBuilder {
-    trusting(Trust::System)
+    trusting(TlsTrust::System)
 }
 
 /// Returns the builder of a client that trusts the servers that `trust` accepts.
-pub fn trusting(trust: Trust) -> ClientBuilder {
+pub fn trusting(trust: TlsTrust) -> ClientBuilder {
     identified(trust, None)
 }
 
 /// Returns a builder like [`trusting`], for servers that may ask for a client certificate.
 #[allow(clippy::disallowed_methods, reason = "this is the place")]
-pub fn identified(trust: Trust, identity: Option<ClientIdentity>) -> ClientBuilder {
+pub fn identified(trust: TlsTrust, identity: Option<ClientIdentity>) -> ClientBuilder {
     let config = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .expect("ring has cipher suites for both versions")
@@ -486,16 +486,16 @@ pub async fn read_body_counting(
 /// Returns the cause of a failed call if the error's own message hides it: a TLS problem, or a name
 /// server that does not respond.
 pub fn diagnose(error: &reqwest::Error) -> Option<String> {
-    if let Some(fault) = ServerFault::behind(error) {
+    if let Some(fault) = ServerTlsFault::from_error_chain(error) {
         return Some(fault.to_string());
     }
 
     let url = error.url().filter(|_| error.is_timeout())?;
-    dns::unanswered(url.as_str()).map(|lookup| lookup.to_string())
+    dns::pending_lookup_error(url.as_str()).map(|lookup| lookup.to_string())
 }
 
 /// Returns the innermost cause of a failed call, such as "Connection refused", or the advice for a
-/// [`ServerFault`].
+/// [`ServerTlsFault`].
 pub fn root_cause(error: &reqwest::Error) -> String {
     if let Some(cause) = diagnose(error) {
         return cause;
@@ -510,7 +510,7 @@ pub fn root_cause(error: &reqwest::Error) -> String {
 
 /// Why the TLS handshake with a server failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ServerFault {
+pub enum ServerTlsFault {
     /// The server's certificate comes from another CA.
     #[error(
         "its certificate comes from a CA that is not trusted here; is it the right server? If so, specify \
@@ -544,9 +544,9 @@ pub enum ServerFault {
     RefusesClient,
 }
 
-impl ServerFault {
+impl ServerTlsFault {
     /// Returns the fault behind a failed call, if it is one of these.
-    pub fn behind(error: &(dyn Error + 'static)) -> Option<Self> {
+    pub fn from_error_chain(error: &(dyn Error + 'static)) -> Option<Self> {
         let mut cause = Some(error);
         while let Some(error) = cause {
             if let Some(error) = error.downcast_ref::<rustls::Error>() {

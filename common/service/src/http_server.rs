@@ -5,7 +5,7 @@
 //! ```
 //!
 //! Guarantees, for every listener:
-//! - Each connection holds a slot in a bounded table ([`Connections`]). When slots run out, the
+//! - Each connection holds a slot in a bounded table ([`ConnectionTable`]). When slots run out, the
 //!   connection that has been idle longest is closed, rather than one that is being answered or has
 //!   a stream open.
 //! - The handshake, the request head and the request body ([`BodyBudget`]) each have a deadline,
@@ -49,8 +49,10 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tower::ServiceExt;
 use tracing::Instrument;
 
-pub use body::{Arriving, Body, BodyBudget, BodyError};
-pub use connections::{Busy, Connection, ConnectionLimits, Connections, share_of_open_files};
+pub use body::{BodyBudget, BodyError, BudgetedBody, PartialBody};
+pub use connections::{
+    BusyConnectionGuard, Connection, ConnectionLimits, ConnectionTable, share_of_open_files,
+};
 pub use write_deadline::ClientStream;
 
 use crate::{
@@ -98,10 +100,10 @@ pub struct HttpServer {
     pub name: &'static str,
     /// Table of the server's connections. Handlers find their connection as a request extension of
     /// type [`Connection`].
-    pub connections: Arc<Connections>,
+    pub connections: Arc<ConnectionTable>,
     /// Timeout for a handshake and for the head of a request; also the longest idle time between
     /// requests.
-    pub head_timeout: Duration,
+    pub request_head_timeout: Duration,
     /// Time within which a client must read a part of its response; see [`ClientStream`].
     pub write_timeout: Duration,
 }
@@ -150,7 +152,7 @@ impl HttpServer {
         let Self {
             name,
             connections,
-            head_timeout,
+            request_head_timeout: head_timeout,
             write_timeout,
         } = self;
         let connection_tasks = TaskTracker::new();

@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_urls_are_never_taken_for_one() {
+    fn two_urls_joined_by_a_separator_do_not_parse_as_one_url() {
         for separator in [" ", "\n", "\r\n", ",", ";", "; "] {
             let text = format!("http://a/{separator}HTTPS://b/");
             assert_eq!(parse(&text), None, "{text}");

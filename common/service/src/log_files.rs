@@ -41,7 +41,7 @@ pub fn open(log: &Path) -> io::Result<File> {
 }
 
 /// Returns the file to which a large log is moved.
-pub fn older(log: &Path) -> PathBuf {
+pub fn rotated_path(log: &Path) -> PathBuf {
     log.with_extension("log.1")
 }
 
@@ -52,7 +52,7 @@ pub fn older(log: &Path) -> PathBuf {
 /// When the file cannot be copied or truncated.
 pub fn rotate(log: &Path, max_bytes: u64) -> io::Result<()> {
     if fs::metadata(log).is_ok_and(|meta| meta.len() > max_bytes) {
-        fs::copy(log, older(log))?;
+        fs::copy(log, rotated_path(log))?;
         fs::OpenOptions::new()
             .write(true)
             .truncate(true)

@@ -13,19 +13,19 @@ use tokio::{
 const READY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A broadcast channel, and the state of its single producer.
-pub struct OnDemand<T> {
+pub struct OnDemandBroadcast<T> {
     items: broadcast::Sender<T>,
     is_ready: watch::Sender<bool>,
-    is_running: Mutex<bool>,
+    is_producer_running: Mutex<bool>,
 }
 
-impl<T: Clone> OnDemand<T> {
+impl<T: Clone> OnDemandBroadcast<T> {
     /// Returns a channel that buffers up to `capacity` items for a slow subscriber.
     pub fn new(capacity: usize) -> Self {
         Self {
             items: broadcast::Sender::new(capacity),
             is_ready: watch::Sender::new(false),
-            is_running: Mutex::default(),
+            is_producer_running: Mutex::default(),
         }
     }
 
@@ -34,7 +34,7 @@ impl<T: Clone> OnDemand<T> {
     pub async fn subscribe(&self, start: impl FnOnce()) -> broadcast::Receiver<T> {
         let items = self.items.subscribe();
 
-        let was_running = std::mem::replace(&mut *self.is_running.lock(), true);
+        let was_running = std::mem::replace(&mut *self.is_producer_running.lock(), true);
         if !was_running {
             start();
         }
@@ -47,7 +47,7 @@ impl<T: Clone> OnDemand<T> {
     /// Returns whether the producer must keep running. After `false` the producer must exit,
     /// because the next subscriber starts a new one.
     pub fn is_wanted(&self) -> bool {
-        let mut is_running = self.is_running.lock();
+        let mut is_running = self.is_producer_running.lock();
         *is_running = self.items.receiver_count() > 0;
         if !*is_running {
             self.set_ready(false);
@@ -74,7 +74,7 @@ mod tests {
 
     #[tokio::test]
     async fn subscribers_share_one_producer_until_the_last_one_leaves() {
-        let (feed, starts) = (OnDemand::new(1), Cell::new(0));
+        let (feed, starts) = (OnDemandBroadcast::new(1), Cell::new(0));
         let start = || {
             starts.set(starts.get() + 1);
             feed.set_ready(true);

@@ -10,7 +10,7 @@ use crate::user_file::value;
 
 /// Origins that are allowed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Origins {
+pub struct AllowedOrigins {
     allows_any: bool,
     allows_local: bool,
     listed: BTreeSet<String>,
@@ -23,7 +23,7 @@ pub struct Origins {
 )]
 pub struct ParseOriginsError;
 
-impl Default for Origins {
+impl Default for AllowedOrigins {
     /// Allows the pages that are served from this machine.
     fn default() -> Self {
         Self {
@@ -58,7 +58,7 @@ fn is_program(origin: &str) -> bool {
     is_name && !origin.eq_ignore_ascii_case("null")
 }
 
-impl Origins {
+impl AllowedOrigins {
     /// Returns whether requests with this `Origin` are served.
     ///
     /// Two kinds of callers are always allowed. Browser extensions, such as wallets, have a scheme
@@ -110,7 +110,7 @@ impl Origins {
     }
 }
 
-impl FromStr for Origins {
+impl FromStr for AllowedOrigins {
     type Err = ParseOriginsError;
 
     fn from_str(text: &str) -> Result<Self, ParseOriginsError> {
@@ -143,8 +143,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pages_of_this_machine_and_extensions_are_allowed() {
-        let origins = Origins::default();
+    fn localhost_and_browser_extension_origins_are_allowed_by_default() {
+        let origins = AllowedOrigins::default();
         for origin in [
             "http://localhost:3000",
             "https://localhost",
@@ -174,19 +174,31 @@ mod tests {
 
     #[test]
     fn the_setting_replaces_the_default_origins() {
-        let origins: Origins = "https://app.example, null".parse().unwrap();
+        let origins: AllowedOrigins = "https://app.example, null".parse().unwrap();
         assert!(origins.allow("https://app.example") && origins.allow("null"));
         assert!(!origins.allow("http://app.example") && !origins.allow("http://localhost"));
-        assert!("*".parse::<Origins>().unwrap().allow("https://app.example"));
-        assert_eq!("local".parse::<Origins>().unwrap(), Origins::default());
-        assert!(!"none".parse::<Origins>().unwrap().allow("http://localhost"));
+        assert!(
+            "*".parse::<AllowedOrigins>()
+                .unwrap()
+                .allow("https://app.example")
+        );
+        assert_eq!(
+            "local".parse::<AllowedOrigins>().unwrap(),
+            AllowedOrigins::default()
+        );
+        assert!(
+            !"none"
+                .parse::<AllowedOrigins>()
+                .unwrap()
+                .allow("http://localhost")
+        );
         for wrong in [
             "app.example",
             "https://app.example/",
             "https://",
             "https://a b",
         ] {
-            assert!(wrong.parse::<Origins>().is_err(), "{wrong}");
+            assert!(wrong.parse::<AllowedOrigins>().is_err(), "{wrong}");
         }
     }
 }

@@ -14,9 +14,9 @@ use hyper_util::client::proxy::matcher::Matcher;
 use reqwest::{ClientBuilder, NoProxy, Proxy, StatusCode, Url};
 
 use crate::{
-    http_client::{ServerFault, root_cause},
+    http_client::{ServerTlsFault, root_cause},
     http_url,
-    url_secrets::{self, Secrets},
+    url_secrets::{self, UrlSecrets},
     user_file::value,
 };
 
@@ -72,15 +72,15 @@ impl fmt::Debug for ProxyUrl {
 
 /// The proxy of a process, if it has one, and the hosts that bypass it. The default has no proxy.
 #[derive(Clone, Debug, Default)]
-pub struct Outbound {
+pub struct ProxySettings {
     proxy: Option<ProxyUrl>,
     /// The entries of `NO_PROXY`, separated by commas.
-    exceptions: String,
+    no_proxy_hosts: String,
     /// A conventional variable that is set although `OUTBOUND_PROXY` is not.
-    ignored_variable: Option<&'static str>,
+    ignored_proxy_variable: Option<&'static str>,
 }
 
-impl Outbound {
+impl ProxySettings {
     /// Creates the settings from the values of `OUTBOUND_PROXY` and `NO_PROXY`.
     pub fn new(proxy: Option<ProxyUrl>, no_proxy: Option<&str>) -> Self {
         // Windows and Java write a domain as `*.corp.example`, which the client would never match.
@@ -88,8 +88,8 @@ impl Outbound {
 
         Self {
             proxy,
-            exceptions,
-            ignored_variable: None,
+            no_proxy_hosts: exceptions,
+            ignored_proxy_variable: None,
         }
     }
 
@@ -98,7 +98,8 @@ impl Outbound {
     #[must_use]
     pub fn with_environment(mut self, is_set: impl Fn(&str) -> bool) -> Self {
         if self.proxy.is_none() {
-            self.ignored_variable = CONVENTIONAL_VARIABLES.into_iter().find(|name| is_set(name));
+            self.ignored_proxy_variable =
+                CONVENTIONAL_VARIABLES.into_iter().find(|name| is_set(name));
         }
         self
     }
@@ -113,25 +114,25 @@ impl Outbound {
             return Ok(client);
         };
 
-        let exceptions = NoProxy::from_string(&self.exceptions);
+        let exceptions = NoProxy::from_string(&self.no_proxy_hosts);
         Ok(client.proxy(Proxy::all(url.clone())?.no_proxy(exceptions)))
     }
 
     /// Returns the route to `url` that a client configured by [`Self::apply`] takes.
-    pub fn route(&self, url: &Url) -> Route {
+    pub fn route(&self, url: &Url) -> OutboundRoute {
         // The client does not expose whether it uses the proxy, so repeat its decision with the
         // same matcher.
         let is_used = |ProxyUrl(proxy): &ProxyUrl| {
             let rules = Matcher::builder()
                 .all(proxy.to_string())
-                .no(self.exceptions.clone());
+                .no(self.no_proxy_hosts.clone());
             let origin = url.origin().ascii_serialization().parse();
             origin.is_ok_and(|origin| rules.build_lossy().intercept(&origin).is_some())
         };
 
-        Route {
+        OutboundRoute {
             proxy: self.proxy.clone().filter(is_used),
-            ignored_variable: self.ignored_variable,
+            ignored_proxy_variable: self.ignored_proxy_variable,
             url: url.clone(),
         }
     }
@@ -139,18 +140,18 @@ impl Outbound {
 
 /// The route to one URL, direct or through the proxy. It is used to explain failed calls.
 #[derive(Clone)]
-pub struct Route {
+pub struct OutboundRoute {
     url: Url,
     proxy: Option<ProxyUrl>,
-    ignored_variable: Option<&'static str>,
+    ignored_proxy_variable: Option<&'static str>,
 }
 
-impl Route {
+impl OutboundRoute {
     /// Returns the secrets of the URL and of the proxy, whose error pages may repeat the request.
-    pub fn secrets(&self) -> Secrets {
-        let secrets = Secrets::of(&self.url);
+    pub fn secrets(&self) -> UrlSecrets {
+        let secrets = UrlSecrets::of(&self.url);
         match &self.proxy {
-            Some(ProxyUrl(proxy)) => secrets.and(Secrets::of(proxy)),
+            Some(ProxyUrl(proxy)) => secrets.and(UrlSecrets::of(proxy)),
             None => secrets,
         }
     }
@@ -162,9 +163,10 @@ impl Route {
 
     /// Explains a failure like [`Self::failure`], with the caller's own text for the `cause`.
     pub fn explain(&self, error: &reqwest::Error, cause: String) -> String {
-        let has_no_connection = error.is_connect() && ServerFault::behind(error).is_none();
+        let has_no_connection =
+            error.is_connect() && ServerTlsFault::from_error_chain(error).is_none();
 
-        match (&self.proxy, self.ignored_variable) {
+        match (&self.proxy, self.ignored_proxy_variable) {
             (Some(proxy), _) if has_no_connection => format!(
                 "the proxy {proxy} failed: {cause}; check OUTBOUND_PROXY and its credentials, and that the proxy may reach this \
                  host and port"

@@ -81,7 +81,7 @@ pub fn read(path: &Path) -> Result<Password, PasswordFault> {
 ///
 /// # Errors
 /// When the file cannot be read or holds no password.
-pub fn of_keys(path: Option<&Path>) -> Result<Option<Password>, PasswordError> {
+pub fn read_key_password(path: Option<&Path>) -> Result<Option<Password>, PasswordError> {
     let Some(path) = path else {
         return Ok(None);
     };
@@ -92,15 +92,15 @@ pub fn of_keys(path: Option<&Path>) -> Result<Option<Password>, PasswordError> {
 }
 
 /// Checks that the file in `KEY_PASSWORD_FILE` holds a password. A pipe is not checked, because it
-/// can be read only once and [`of_keys`] needs that read.
+/// can be read only once and [`read_key_password`] needs that read.
 ///
 /// # Errors
-/// As [`of_keys`].
+/// As [`read_key_password`].
 pub fn check(path: &Path) -> Result<(), PasswordError> {
     let is_pipe = fs::metadata(path).is_ok_and(|file| file.file_type().is_fifo());
     if is_pipe {
         return Ok(());
     }
 
-    of_keys(Some(path)).map(drop)
+    read_key_password(Some(path)).map(drop)
 }

@@ -58,12 +58,12 @@ pub struct SkippedCertificate {
 
 /// The certificates of a file, in their order.
 #[derive(Debug, Default)]
-pub(crate) struct Bundle {
+pub(crate) struct CertificateBundle {
     pub(crate) certificates: Vec<CertificateDer<'static>>,
     pub(crate) skipped: Vec<SkippedCertificate>,
 }
 
-impl Bundle {
+impl CertificateBundle {
     pub(crate) fn parse(text: &str) -> Self {
         let skipped_at = |offset: usize, flaw| SkippedCertificate {
             line: text[..offset].split('\n').count(),
@@ -74,7 +74,9 @@ impl Bundle {
         for section in sections(text).filter(|section| section.label.ends_with(CERTIFICATE)) {
             match section.certificate() {
                 Ok(certificate) => bundle.certificates.push(certificate),
-                Err(flaw) => bundle.skipped.push(skipped_at(section.offset, flaw)),
+                Err(flaw) => bundle
+                    .skipped
+                    .push(skipped_at(section.begin_byte_offset, flaw)),
             }
         }
 
@@ -90,7 +92,7 @@ impl Bundle {
 
     /// Reads a file that other code reads too. An unreadable file gives an empty bundle, because
     /// the other reader reports the error.
-    pub(crate) fn read_again(path: &Path) -> Self {
+    pub(crate) fn read_or_empty(path: &Path) -> Self {
         // A pipe can be read only once.
         let text = path.is_file().then(|| user_file::read(path).ok());
         Self::parse(&text.flatten().unwrap_or_default())
@@ -99,7 +101,7 @@ impl Bundle {
 
 /// Returns the certificates in a file that are skipped because they cannot be used.
 pub fn skipped_certificates(path: &Path) -> Vec<SkippedCertificate> {
-    Bundle::read_again(path).skipped
+    CertificateBundle::read_or_empty(path).skipped
 }
 
 /// Returns the first private key in a text.
@@ -110,9 +112,9 @@ pub(crate) fn private_key(text: &str) -> Option<PrivateKeyDer<'static>> {
 }
 
 /// The text between two boundaries.
-struct Section<'a> {
+struct PemSection<'a> {
     /// The position of the `BEGIN` boundary in the file, in bytes.
-    offset: usize,
+    begin_byte_offset: usize,
     /// Whether visible text, other than the end of another section, precedes the `BEGIN` boundary
     /// on its line.
     has_text_before_boundary: bool,
@@ -121,7 +123,7 @@ struct Section<'a> {
     base64: Option<&'a str>,
 }
 
-impl Section<'_> {
+impl PemSection<'_> {
     fn certificate(&self) -> Result<CertificateDer<'static>, PemFlaw> {
         if self.has_text_before_boundary {
             return Err(PemFlaw::TextBeforeBoundary);
@@ -149,7 +151,7 @@ impl Section<'_> {
 }
 
 /// Returns the sections of a text that are not commented out.
-fn sections(text: &str) -> impl Iterator<Item = Section<'_>> {
+fn sections(text: &str) -> impl Iterator<Item = PemSection<'_>> {
     let is_invisible = |c: char| c.is_whitespace() || c == '\u{feff}';
 
     text.match_indices(BEGIN).filter_map(move |(offset, _)| {
@@ -163,8 +165,8 @@ fn sections(text: &str) -> impl Iterator<Item = Section<'_>> {
         let until_next_section = text[offset + BEGIN.len()..].split(BEGIN).next()?;
         let (label, rest) = until_next_section.split_once(DASHES)?;
 
-        Some(Section {
-            offset,
+        Some(PemSection {
+            begin_byte_offset: offset,
             has_text_before_boundary: !line_prefix.is_empty() && !line_prefix.ends_with(DASHES),
             label,
             base64: rest.split_once(END).map(|(base64, _)| base64),

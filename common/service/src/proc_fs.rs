@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn this_process_is_seen() {
+    fn start_time_and_memory_are_read_for_a_running_process_but_not_for_an_unknown_pid() {
         let own = std::process::id();
         assert!(running(own).unwrap().starttime > 0);
         assert!(resident_bytes(own).unwrap() > 100_000);
@@ -44,7 +44,7 @@ mod tests {
     }
 
     #[test]
-    fn a_zombie_does_not_run() {
+    fn a_zombie_process_does_not_count_as_running() {
         let mut child = std::process::Command::new("true").spawn().unwrap();
         let deadline = std::time::Instant::now() + std::time::Duration::from_secs(20);
         // The child has not been reaped, so its entry stays in `/proc` after it exits.

@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use axolotl_metrics::Catalog;
+use axolotl_metrics::MetricCatalog;
 use parking_lot::Mutex;
 use prometheus_client::{
     encoding::EncodeLabelSet,
@@ -35,7 +35,7 @@ pub struct Requester<'a> {
 
 impl Requester<'_> {
     /// Returns a requester of whom only the address is known.
-    pub fn at(address: Option<IpAddr>) -> Self {
+    pub fn from_address(address: Option<IpAddr>) -> Self {
         Self {
             address,
             ..Self::default()
@@ -45,7 +45,7 @@ impl Requester<'_> {
 
 /// A rate limit for log lines: one line per key in each period, for at most `max_keys` keys.
 #[derive(Debug)]
-pub(crate) struct LogThrottle<K> {
+pub(crate) struct KeyedLogThrottle<K> {
     period: Duration,
     max_keys: usize,
     period_start: Option<Instant>,
@@ -53,7 +53,7 @@ pub(crate) struct LogThrottle<K> {
     suppressed_line_count: u64,
 }
 
-impl<K: Eq + Hash> LogThrottle<K> {
+impl<K: Eq + Hash> KeyedLogThrottle<K> {
     pub(crate) fn new(period: Duration, max_keys: usize) -> Self {
         Self {
             period,
@@ -88,32 +88,32 @@ struct ReasonLabel {
 }
 
 #[derive(Debug)]
-struct Shared {
-    counts: Family<ReasonLabel, Counter>,
-    throttle: Mutex<LogThrottle<(String, Option<IpAddr>)>>,
+struct RefusalRecorderInner {
+    counts_by_reason: Family<ReasonLabel, Counter>,
+    throttle: Mutex<KeyedLogThrottle<(String, Option<IpAddr>)>>,
 }
 
 /// The counters and the log throttle for the requests that a process refuses. Clones share them.
 #[derive(Clone, Debug)]
-pub struct Refusals(Arc<Shared>);
+pub struct RefusalRecorder(Arc<RefusalRecorderInner>);
 
-impl Default for Refusals {
+impl Default for RefusalRecorder {
     fn default() -> Self {
-        Self(Arc::new(Shared {
-            counts: Family::default(),
-            throttle: Mutex::new(LogThrottle::new(LOG_PERIOD, MAX_LINES_PER_PERIOD)),
+        Self(Arc::new(RefusalRecorderInner {
+            counts_by_reason: Family::default(),
+            throttle: Mutex::new(KeyedLogThrottle::new(LOG_PERIOD, MAX_LINES_PER_PERIOD)),
         }))
     }
 }
 
-impl Refusals {
+impl RefusalRecorder {
     /// Counts a refusal, and logs it unless the log is throttled. `reason` becomes a metric label,
     /// so it must be one of our own codes, and never text from the request.
-    pub fn note(&self, reason: &str, requester: Requester<'_>) {
+    pub fn record(&self, reason: &str, requester: Requester<'_>) {
         let label = ReasonLabel {
             reason: reason.to_owned(),
         };
-        self.0.counts.get_or_create(&label).inc();
+        self.0.counts_by_reason.get_or_create(&label).inc();
 
         let key = (label.reason, requester.address);
         let suppressed_lines = self.0.throttle.lock().pass(key, Instant::now());
@@ -130,12 +130,12 @@ impl Refusals {
     }
 
     /// Declares and registers the metric.
-    pub fn declare(&self, catalog: &mut Catalog<'_>) {
+    pub fn declare(&self, catalog: &mut MetricCatalog<'_>) {
         catalog.counter(
             "axolotl_refused_requests_total",
             &["reason"],
             "Requests and calls that were refused for their token, signature or origin, by the code of the refusal",
-            self.0.counts.clone(),
+            self.0.counts_by_reason.clone(),
         );
     }
 }
@@ -145,9 +145,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_key_passes_once_in_a_period_and_the_rest_is_counted() {
+    fn the_log_throttle_passes_each_key_once_per_period_and_counts_suppressed_messages() {
         let (start, period) = (Instant::now(), Duration::from_secs(60));
-        let mut throttle = LogThrottle::new(period, 2);
+        let mut throttle = KeyedLogThrottle::new(period, 2);
 
         let in_first_period = ["a", "a", "b", "c", "a"].map(|key| throttle.pass(key, start));
         assert_eq!(in_first_period, [Some(0), None, Some(1), None, None]);

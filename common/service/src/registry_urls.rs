@@ -15,13 +15,13 @@ use serde::Deserialize;
 use tokio::{sync::watch, time::timeout};
 
 use crate::{
-    dns::{self, LookupError},
+    dns::{self, DnsLookupError},
     http_client::{read_body, root_cause},
-    url_secrets::{self, PrivateUrl},
+    url_secrets::{self, RedactedUrl},
     user_file::value,
 };
 
-/// What a command tells its user after [`SendError::NoReplica`].
+/// What a command tells its user after [`RegistrySendError::NoReplica`].
 pub const NO_REPLICA_ADVICE: &str = "If a replica's machine is off, switch it on: etcd needs most of its members. A failover takes a few seconds.\n\
     Only if their machines are lost for good, restore the site from its backup (docs/disasters.md).";
 /// Largest error body that is read for its `detail`; a proxy's error page may be of any size.
@@ -31,7 +31,7 @@ const MAX_PROBLEM_BYTES: usize = 4 << 10;
 #[derive(Clone, Debug)]
 pub struct RegistryUrls {
     /// At least one, without trailing slashes.
-    urls: Arc<[PrivateUrl]>,
+    urls: Arc<[RedactedUrl]>,
     current_index: watch::Sender<usize>,
 }
 
@@ -44,7 +44,7 @@ pub struct InvalidUrl(pub String);
 
 /// What happens to a request when its replica is unavailable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Retry {
+pub enum ReplicaRetryPolicy {
     /// The request is sent to each other URL in turn. It must be idempotent, because the first
     /// replica may have executed it.
     OtherUrls,
@@ -54,7 +54,7 @@ pub enum Retry {
 
 /// Why a request got no response.
 #[derive(Debug, thiserror::Error)]
-pub enum SendError {
+pub enum RegistrySendError {
     /// The only attempt failed.
     #[error("{}", root_cause(.0))]
     Http(reqwest::Error),
@@ -63,7 +63,7 @@ pub enum SendError {
     Late,
     /// The only attempt timed out before the host name was resolved.
     #[error(transparent)]
-    Dns(LookupError),
+    Dns(DnsLookupError),
     /// Every URL of a list was tried.
     #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))]
     NoReplica(Vec<ReplicaFault>),
@@ -81,7 +81,11 @@ pub struct ReplicaFault {
 }
 
 impl ReplicaFault {
-    async fn new(url: &PrivateUrl, outcome: Result<Response, SendError>, limit: Duration) -> Self {
+    async fn new(
+        url: &RedactedUrl,
+        outcome: Result<Response, RegistrySendError>,
+        limit: Duration,
+    ) -> Self {
         let status = outcome.as_ref().ok().map(Response::status);
         let detail = match outcome {
             Ok(response) => {
@@ -142,12 +146,12 @@ impl FromStr for RegistryUrls {
     fn from_str(list: &str) -> Result<Self, InvalidUrl> {
         let parse_url = |url: &str| {
             let has_scheme = url.contains("://");
-            PrivateUrl::parse(url.trim_end_matches('/'))
+            RedactedUrl::parse(url.trim_end_matches('/'))
                 .filter(|_| has_scheme)
                 .ok_or_else(|| InvalidUrl(url_secrets::shown(url)))
         };
 
-        let urls: Arc<[PrivateUrl]> = split(list).map(parse_url).collect::<Result<_, _>>()?;
+        let urls: Arc<[RedactedUrl]> = split(list).map(parse_url).collect::<Result<_, _>>()?;
         if urls.is_empty() {
             return Err(InvalidUrl(list.to_owned()));
         }
@@ -162,11 +166,11 @@ impl FromStr for RegistryUrls {
 impl RegistryUrls {
     /// Returns the list with its secrets, for another program's settings.
     pub fn reveal(&self) -> String {
-        Vec::from_iter(self.urls.iter().map(PrivateUrl::reveal)).join(",")
+        Vec::from_iter(self.urls.iter().map(RedactedUrl::reveal)).join(",")
     }
 
     /// Returns all URLs, in the order given.
-    pub fn all(&self) -> &[PrivateUrl] {
+    pub fn all(&self) -> &[RedactedUrl] {
         &self.urls
     }
 
@@ -176,7 +180,7 @@ impl RegistryUrls {
     }
 
     /// Returns the URL at which the next request starts.
-    pub fn current(&self) -> &PrivateUrl {
+    pub fn current(&self) -> &RedactedUrl {
         &self.urls[*self.current_index.borrow()]
     }
 
@@ -189,10 +193,10 @@ impl RegistryUrls {
     /// When no replica served the request.
     pub async fn send(
         &self,
-        retry: Retry,
+        retry: ReplicaRetryPolicy,
         limit: Duration,
         mut request: impl FnMut(&str) -> RequestBuilder,
-    ) -> Result<(&PrivateUrl, Response), SendError> {
+    ) -> Result<(&RedactedUrl, Response), RegistrySendError> {
         let first_index = *self.current_index.borrow();
         let url_count = self.urls.len();
         let mut faults = Vec::new();
@@ -200,10 +204,9 @@ impl RegistryUrls {
         for index in (first_index..url_count).chain(0..first_index) {
             let url = &self.urls[index];
             let outcome = match timeout(limit, request(url.reveal()).send()).await {
-                Ok(outcome) => outcome.map_err(SendError::Http),
-                Err(_) => {
-                    Err(dns::unanswered(url.reveal()).map_or(SendError::Late, SendError::Dns))
-                }
+                Ok(outcome) => outcome.map_err(RegistrySendError::Http),
+                Err(_) => Err(dns::pending_lookup_error(url.reveal())
+                    .map_or(RegistrySendError::Late, RegistrySendError::Dns)),
             };
 
             if outcome.as_ref().is_ok_and(is_served) {
@@ -214,7 +217,7 @@ impl RegistryUrls {
                 {
                     tracing::info!(%url, %fault, "switched to another registry replica");
                 }
-            } else if retry == Retry::OtherUrls && self.is_list() {
+            } else if retry == ReplicaRetryPolicy::OtherUrls && self.is_list() {
                 faults.push(ReplicaFault::new(url, outcome, limit).await);
                 continue;
             } else {
@@ -224,12 +227,12 @@ impl RegistryUrls {
             return outcome.map(|response| (url, response));
         }
 
-        Err(SendError::NoReplica(faults))
+        Err(RegistrySendError::NoReplica(faults))
     }
 
     /// Resolves once requests go to a URL other than `url`. A stream from a paused or partitioned
     /// replica never ends by itself, so the stream's reader also waits for this future.
-    pub async fn switched_from(&self, url: &PrivateUrl) {
+    pub async fn switched_from(&self, url: &RedactedUrl) {
         let mut current = self.current_index.subscribe();
         // Cannot fail: `self` holds the sender.
         let _ = current.wait_for(|index| self.urls[*index] != *url).await;

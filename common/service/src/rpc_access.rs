@@ -39,20 +39,20 @@ use sha2::Sha256;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-use self::grant::ClaimedRights;
+use self::grant::JwtClaimedRights;
 pub use self::{
-    grant::Grant,
+    grant::AccessGrant,
     issuer::{ExpectedClaims, JwtIssuer, KeyFileFault},
-    methods::{AllowedMethods, NoMethods, UnknownMethod},
+    methods::{AllowedMethods, InvalidMethodList, UnknownMethod},
     metrics::TokenMetrics,
-    republishing::{Exposure, Republishing},
+    republishing::{ChainExposure, RepublishingWarning},
     token_file::{TokenFile, TokenHolder, read_client_token, read_plain_token, unknown_methods},
     token_list::{AdminScope, TokenFileFault, TokenFormat, TokenLineFault},
 };
 use crate::{
     basic_auth, bearer,
-    origins::Origins,
-    refusals::{Refusals, Requester},
+    origins::AllowedOrigins,
+    refusals::{RefusalRecorder, Requester},
 };
 
 /// Length of the secret that signs JSON Web Tokens, as the Engine API specifies it.
@@ -101,13 +101,13 @@ pub enum Unauthorized {
 
 /// Why a request is refused, and whose request it was if that is known.
 #[derive(Debug)]
-struct Refusal {
+struct AccessRefusal {
     reason: Unauthorized,
     /// The subject of a token whose signature is valid.
     jwt_subject: Option<String>,
 }
 
-impl From<Unauthorized> for Refusal {
+impl From<Unauthorized> for AccessRefusal {
     fn from(reason: Unauthorized) -> Self {
         Self {
             reason,
@@ -143,21 +143,21 @@ pub fn challenge(response: &mut HeaderMap) {
 #[derive(Clone, Debug, Default)]
 pub struct RpcAccess {
     /// Static tokens, which callers send verbatim.
-    pub token: Option<TokenFile>,
+    pub token_file: Option<TokenFile>,
     /// The shared secret that signs JSON Web Tokens.
-    pub jwt: Option<JwtSecret>,
+    pub jwt_secret: Option<JwtSecret>,
     /// The outside issuer of JSON Web Tokens.
-    pub issuer: Option<JwtIssuer>,
+    pub jwt_issuer: Option<JwtIssuer>,
     /// Methods that may be called.
-    pub methods: AllowedMethods,
+    pub allowed_methods: AllowedMethods,
     /// Where refused requests and denied calls are counted and logged.
-    pub refusals: Refusals,
+    pub refusals: RefusalRecorder,
 }
 
 impl RpcAccess {
     /// Returns whether callers need no secret.
     pub fn is_open(&self) -> bool {
-        self.token.is_none() && self.jwt.is_none() && self.issuer.is_none()
+        self.token_file.is_none() && self.jwt_secret.is_none() && self.jwt_issuer.is_none()
     }
 
     /// Checks the secret of a request, and returns the caller's rights. A server that browsers can
@@ -165,7 +165,7 @@ impl RpcAccess {
     ///
     /// # Errors
     /// When the request must be refused.
-    pub fn admit(&self, headers: &HeaderMap, now: SystemTime) -> Result<Grant, Unauthorized> {
+    pub fn admit(&self, headers: &HeaderMap, now: SystemTime) -> Result<AccessGrant, Unauthorized> {
         self.check(headers, now).map_err(|refusal| refusal.reason)
     }
 
@@ -177,11 +177,11 @@ impl RpcAccess {
     /// When the request must be refused.
     pub fn admit_from(
         &self,
-        origins: &Origins,
+        origins: &AllowedOrigins,
         headers: &HeaderMap,
         address: Option<IpAddr>,
         now: SystemTime,
-    ) -> Result<Grant, Unauthorized> {
+    ) -> Result<AccessGrant, Unauthorized> {
         let may_be_cached_password = !self.is_open()
             && !origins.allow_basic(headers)
             && basic_auth::password(headers).is_some();
@@ -191,26 +191,26 @@ impl RpcAccess {
             self.check(headers, now)
         };
 
-        let grant = checked.map_err(|refusal: Refusal| {
+        let grant = checked.map_err(|refusal: AccessRefusal| {
             let requester = Requester {
                 jwt_subject: refusal.jwt_subject.as_deref(),
-                ..Requester::at(address)
+                ..Requester::from_address(address)
             };
-            self.refusals.note(refusal.reason.code(), requester);
+            self.refusals.record(refusal.reason.code(), requester);
             refusal.reason
         })?;
 
-        if let Some((issuer, subject)) = self.issuer.as_ref().zip(grant.jwt_subject()) {
+        if let Some((issuer, subject)) = self.jwt_issuer.as_ref().zip(grant.jwt_subject()) {
             issuer.log_use(subject, address);
         }
         Ok(grant.used_from(address, &self.refusals))
     }
 
-    fn check(&self, headers: &HeaderMap, now: SystemTime) -> Result<Grant, Refusal> {
+    fn check(&self, headers: &HeaderMap, now: SystemTime) -> Result<AccessGrant, AccessRefusal> {
         if self.is_open() {
-            return Ok(Grant::default());
+            return Ok(AccessGrant::default());
         }
-        if let Some(token) = bearer::shown(headers) {
+        if let Some(token) = bearer::presented_token(headers) {
             return self.grant(token, now);
         }
 
@@ -225,16 +225,16 @@ impl RpcAccess {
 
     /// Tries a secret as each kind of credential: a static token, a JSON Web Token signed with the
     /// shared secret, and a JSON Web Token of the issuer.
-    fn grant(&self, secret: &str, now: SystemTime) -> Result<Grant, Refusal> {
-        if let Some(grant) = self.token.as_ref().and_then(|file| file.grant(secret)) {
+    fn grant(&self, secret: &str, now: SystemTime) -> Result<AccessGrant, AccessRefusal> {
+        if let Some(grant) = self.token_file.as_ref().and_then(|file| file.grant(secret)) {
             return Ok(grant);
         }
 
-        let by_shared_secret = match &self.jwt {
+        let by_shared_secret = match &self.jwt_secret {
             Some(jwt) => jwt.check(secret, now),
             None => Err(Unauthorized::Wrong),
         };
-        match (by_shared_secret, &self.issuer) {
+        match (by_shared_secret, &self.jwt_issuer) {
             (Err(Unauthorized::Wrong), Some(issuer)) => issuer.grant(secret, now),
             (verdict, _) => Ok(verdict?),
         }
@@ -244,13 +244,13 @@ impl RpcAccess {
     /// for which `exists` returns false. Never returns.
     pub async fn keep_current(self, exists: fn(&str) -> bool) {
         let tokens = async {
-            match self.token {
+            match self.token_file {
                 Some(tokens) => tokens.keep_current(exists).await,
                 None => pending().await,
             }
         };
         let keys = async {
-            if let Some(issuer) = self.issuer {
+            if let Some(issuer) = self.jwt_issuer {
                 issuer.keep_current().await;
             }
         };
@@ -258,15 +258,15 @@ impl RpcAccess {
     }
 
     /// Returns whether an admitted caller may call a method now.
-    pub fn allows(&self, grant: &Grant, method: &str) -> bool {
-        self.methods.allow(method) && grant.allows(method)
+    pub fn allows(&self, grant: &AccessGrant, method: &str) -> bool {
+        self.allowed_methods.allows(method) && grant.allows(method)
     }
 }
 
 /// The error for a text that is not a valid secret for JSON Web Tokens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("expected {JWT_SECRET_BYTES} bytes in hexadecimal; `openssl rand -hex 32` generates them")]
-pub struct NoJwtSecret;
+pub struct InvalidJwtSecret;
 
 /// The secret that signs JSON Web Tokens. Never printed.
 #[derive(Clone)]
@@ -279,14 +279,14 @@ impl fmt::Debug for JwtSecret {
 }
 
 impl FromStr for JwtSecret {
-    type Err = NoJwtSecret;
+    type Err = InvalidJwtSecret;
 
     /// Reads the content of the secret's file, as geth and Besu write it.
-    fn from_str(text: &str) -> Result<Self, NoJwtSecret> {
+    fn from_str(text: &str) -> Result<Self, InvalidJwtSecret> {
         let text = text.trim();
         let digits = text.strip_prefix("0x").unwrap_or(text);
         let mut secret = Zeroizing::new([0_u8; JWT_SECRET_BYTES]);
-        hex::decode_to_slice(digits, &mut secret[..]).map_err(|_| NoJwtSecret)?;
+        hex::decode_to_slice(digits, &mut secret[..]).map_err(|_| InvalidJwtSecret)?;
         Ok(Self(secret))
     }
 }
@@ -308,7 +308,7 @@ struct JwtClaims {
 
 impl JwtSecret {
     /// Verifies a token's signature, algorithm and times, and returns its rights.
-    fn check(&self, token: &str, now: SystemTime) -> Result<Grant, Unauthorized> {
+    fn check(&self, token: &str, now: SystemTime) -> Result<AccessGrant, Unauthorized> {
         let (signed_text, signature) = token.rsplit_once('.').ok_or(Unauthorized::Wrong)?;
         let (header, claims) = signed_text.split_once('.').ok_or(Unauthorized::Wrong)?;
         let signature = URL_SAFE_NO_PAD
@@ -335,9 +335,9 @@ impl JwtSecret {
             return Err(Unauthorized::Stale);
         }
 
-        Ok(Grant::default().limited_by(ClaimedRights {
-            expiry: claims.exp.and_then(|exp| expiry_of(exp, now)),
-            ..ClaimedRights::default()
+        Ok(AccessGrant::default().limited_by(JwtClaimedRights {
+            expires_at: claims.exp.and_then(|exp| expiry_of(exp, now)),
+            ..JwtClaimedRights::default()
         }))
     }
 }

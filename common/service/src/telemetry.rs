@@ -71,7 +71,7 @@ impl FromStr for LogFormat {
 ///
 /// # Errors
 /// When a part of the filter is not a directive.
-pub fn parse_filter(filter: &str) -> Result<String, FilterError> {
+pub fn parse_filter(filter: &str) -> Result<String, LogFilterError> {
     let filter = filter
         .split(',')
         .map(str::trim)
@@ -85,7 +85,7 @@ pub fn parse_filter(filter: &str) -> Result<String, FilterError> {
 }
 
 /// Returns a directive with its level translated to the name that `tracing` uses.
-fn normalise_directive(directive: &str) -> Result<String, FilterError> {
+fn normalise_directive(directive: &str) -> Result<String, LogFilterError> {
     let level_start = directive.rfind('=').map_or(0, |index| index + 1);
     let (target, level) = directive.split_at(level_start);
     let lowercase_level = level.trim().to_ascii_lowercase();
@@ -100,7 +100,7 @@ fn normalise_directive(directive: &str) -> Result<String, FilterError> {
         known @ ("off" | "error" | "warn" | "info" | "debug" | "trace") => known,
         // The library would take a misspelt level for a crate, and log nothing else.
         _ if is_misspelt_level(directive) => {
-            return Err(FilterError::Unknown {
+            return Err(LogFilterError::Unknown {
                 directive: directive.to_owned(),
             });
         }
@@ -117,18 +117,18 @@ fn is_misspelt_level(directive: &str) -> bool {
 }
 
 /// The filter in use.
-struct Filter {
+struct ReloadableLogFilter {
     handle: reload::Handle<EnvFilter, Registry>,
     /// Directives for libraries that log too much. They precede the user's directives.
     quiet_directives: &'static str,
 }
 
 /// Set when logging starts.
-static FILTER: OnceLock<Filter> = OnceLock::new();
+static FILTER: OnceLock<ReloadableLogFilter> = OnceLock::new();
 
 /// Why a filter cannot be applied.
 #[derive(Debug, thiserror::Error)]
-pub enum FilterError {
+pub enum LogFilterError {
     /// A part of the filter is not a directive.
     #[error("{0}; expected a level such as debug, or info,axolotl_engine=debug")]
     Directive(#[from] ParseError),
@@ -157,8 +157,8 @@ fn all_directives(quiet: &str, filter: &str) -> String {
 ///
 /// # Errors
 /// When the filter is not valid; the old one stays.
-pub fn set_filter(filter: &str) -> Result<(), FilterError> {
-    let current = FILTER.get().ok_or(FilterError::NoLog)?;
+pub fn set_filter(filter: &str) -> Result<(), LogFilterError> {
+    let current = FILTER.get().ok_or(LogFilterError::NoLog)?;
     let directives = all_directives(current.quiet_directives, &parse_filter(filter)?);
     let parsed = EnvFilter::builder().parse(directives)?;
     Ok(current.handle.reload(parsed)?)
@@ -186,7 +186,7 @@ pub fn init_concise(format: LogFormat, quiet: &'static str, filter: &str) {
 fn start(format: LogFormat, is_concise: bool, quiet: &'static str, filter: &str) {
     let (filter, handle) = reload::Layer::new(EnvFilter::new(all_directives(quiet, filter)));
     // `set` fails only on a second call, which also fails at `init()` below.
-    let _ = FILTER.set(Filter {
+    let _ = FILTER.set(ReloadableLogFilter {
         handle,
         quiet_directives: quiet,
     });
@@ -203,7 +203,7 @@ fn start(format: LogFormat, is_concise: bool, quiet: &'static str, filter: &str)
             .with(
                 layer
                     .with_ansi(has_colours)
-                    .event_format(concise::Concise(text_format)),
+                    .event_format(concise::ConciseLogFormat(text_format)),
             )
             .init(),
         LogFormat::Text => registry

@@ -36,10 +36,10 @@ use tokio::{
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 use zeroize::Zeroizing;
 
-pub use self::expiry::Expiry;
+pub use self::expiry::CertificateExpiry;
 use crate::{
     http_server::ClientStream,
-    pem::{self, Bundle, PemFlaw, SkippedCertificate},
+    pem::{self, CertificateBundle, PemFlaw, SkippedCertificate},
     telemetry::LogThrottle,
 };
 
@@ -166,17 +166,17 @@ impl ResolvesServerCert for CurrentCertificate {
 
 type LoadCertificate = dyn Fn() -> Result<CertifiedKey, CertificateFault> + Send + Sync;
 
-struct Inner {
+struct ServerTlsInner {
     config: Arc<ServerConfig>,
-    current: Arc<CurrentCertificate>,
-    expiry: Expiry,
-    old_version_log_throttle: Mutex<LogThrottle>,
-    load: Box<LoadCertificate>,
+    current_certificate: Arc<CurrentCertificate>,
+    expiry: CertificateExpiry,
+    old_tls_log_throttle: Mutex<LogThrottle>,
+    load_certificate: Box<LoadCertificate>,
 }
 
 /// TLS of one server. Clones share the certificate.
 #[derive(Clone)]
-pub struct ServerTls(Arc<Inner>);
+pub struct ServerTls(Arc<ServerTlsInner>);
 
 impl fmt::Debug for ServerTls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -193,7 +193,7 @@ impl ServerTls {
         load: impl Fn() -> Result<CertifiedKey, CertificateFault> + Send + Sync + 'static,
     ) -> Result<Self, CertificateFault> {
         let certificate = load()?;
-        let expiry = Expiry::default();
+        let expiry = CertificateExpiry::default();
         expiry.update(&certificate);
 
         let current = Arc::new(CurrentCertificate(RwLock::new(Arc::new(certificate))));
@@ -205,12 +205,12 @@ impl ServerTls {
             .with_cert_resolver(resolver);
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
 
-        Ok(Self(Arc::new(Inner {
+        Ok(Self(Arc::new(ServerTlsInner {
             config: Arc::new(config),
-            current,
+            current_certificate: current,
             expiry,
-            old_version_log_throttle: Mutex::default(),
-            load: Box::new(load),
+            old_tls_log_throttle: Mutex::default(),
+            load_certificate: Box::new(load),
         })))
     }
 
@@ -240,7 +240,7 @@ impl ServerTls {
     }
 
     /// Returns the metrics of the certificate's expiry.
-    pub fn expiry(&self) -> &Expiry {
+    pub fn expiry(&self) -> &CertificateExpiry {
         &self.0.expiry
     }
 
@@ -249,9 +249,9 @@ impl ServerTls {
     /// # Errors
     /// When it cannot be used; the previous one stays in use.
     pub fn reload(&self) -> Result<bool, CertificateFault> {
-        let loaded = (self.0.load)()?;
+        let loaded = (self.0.load_certificate)()?;
 
-        let mut current = self.0.current.0.write();
+        let mut current = self.0.current_certificate.0.write();
         let has_changed = current.cert != loaded.cert;
         if has_changed {
             self.0.expiry.update(&loaded);
@@ -314,7 +314,7 @@ impl ServerTls {
     /// Logs that a client was refused for its obsolete TLS version. Such a client shows its user
     /// only the number of an alert, so the explanation has to be in the server's log.
     fn log_old_version(&self, client: Option<SocketAddr>, error: &io::Error) {
-        let mut throttle = self.0.old_version_log_throttle.lock();
+        let mut throttle = self.0.old_tls_log_throttle.lock();
         throttle.log(|| tracing::warn!(?client, "a connection was refused: {error}"));
     }
 }
@@ -341,10 +341,10 @@ fn read(path: &Path) -> Result<Zeroizing<String>, CertificateFault> {
 
 /// Reads a certificate chain and its private key from PEM files.
 pub(crate) fn read_pair(certificate: &Path, key: &Path) -> Result<CertifiedKey, CertificateFault> {
-    let Bundle {
+    let CertificateBundle {
         certificates,
         skipped,
-    } = Bundle::parse(&read(certificate)?);
+    } = CertificateBundle::parse(&read(certificate)?);
     let damaged = |skipped: &SkippedCertificate| CertificateFault::Damaged {
         path: certificate.to_owned(),
         certificate: *skipped,

@@ -12,7 +12,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use axolotl_metrics::spans::{Span, Spans, Stage};
+use axolotl_metrics::spans::{SpanCollector, TraceSpan, TraceStage};
 use reqwest::{StatusCode, Url, header::CONTENT_TYPE};
 use serde_json::{Value, json};
 use tokio::{sync::watch, time::MissedTickBehavior};
@@ -26,7 +26,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why the collector did not take a batch.
 #[derive(Debug, thiserror::Error)]
-enum ExportError {
+enum SpanExportError {
     /// The collector does not answer.
     #[error("the collector is unreachable: {0}")]
     Http(#[from] reqwest::Error),
@@ -48,15 +48,15 @@ pub fn endpoint(text: &str) -> Result<Url, &'static str> {
 
 /// Sends the spans of a process.
 #[derive(Debug)]
-pub struct Exporter<L> {
+pub struct SpanExporter<L> {
     http: reqwest::Client,
     traces_url: String,
-    spans: Spans,
-    service: &'static str,
+    spans: SpanCollector,
+    service_name: &'static str,
     instance_label: watch::Receiver<L>,
 }
 
-impl<L: Display> Exporter<L> {
+impl<L: Display> SpanExporter<L> {
     /// Creates the exporter for one process of `service`. `label` names the process, and may
     /// change while it runs.
     ///
@@ -64,7 +64,7 @@ impl<L: Display> Exporter<L> {
     /// When the HTTP client cannot be made.
     pub fn new(
         endpoint: &Url,
-        spans: Spans,
+        spans: SpanCollector,
         service: &'static str,
         label: watch::Receiver<L>,
     ) -> reqwest::Result<Self> {
@@ -78,7 +78,7 @@ impl<L: Display> Exporter<L> {
             http,
             traces_url: format!("{base}/v1/traces"),
             spans,
-            service,
+            service_name: service,
             instance_label: label,
         })
     }
@@ -106,7 +106,7 @@ impl<L: Display> Exporter<L> {
     }
 
     /// Sends batches until the queue is empty or a request fails. A failed batch is dropped.
-    async fn flush(&self) -> Result<(), ExportError> {
+    async fn flush(&self) -> Result<(), SpanExportError> {
         loop {
             let batch = self.spans.take(MAX_BATCH_SPANS);
             if batch.is_empty() {
@@ -116,15 +116,15 @@ impl<L: Display> Exporter<L> {
             let sent = self.post(&batch).await;
             match &sent {
                 Ok(()) => self.spans.sent(batch.len()),
-                Err(_) => self.spans.lost(batch.len()),
+                Err(_) => self.spans.count_dropped(batch.len()),
             }
             sent?;
         }
     }
 
-    async fn post(&self, batch: &[Span]) -> Result<(), ExportError> {
+    async fn post(&self, batch: &[TraceSpan]) -> Result<(), SpanExportError> {
         let label = self.instance_label.borrow().to_string();
-        let body = export_request(self.service, &label, batch).to_string();
+        let body = export_request(self.service_name, &label, batch).to_string();
         let request = self
             .http
             .post(&self.traces_url)
@@ -133,7 +133,7 @@ impl<L: Display> Exporter<L> {
 
         match request.send().await?.status() {
             status if status.is_success() => Ok(()),
-            status => Err(ExportError::Status(status)),
+            status => Err(SpanExportError::Status(status)),
         }
     }
 }
@@ -143,7 +143,7 @@ fn attribute(key: &str, value: &str) -> Value {
 }
 
 /// Returns the body of the request that exports a batch.
-fn export_request(service: &str, label: &str, batch: &[Span]) -> Value {
+fn export_request(service: &str, label: &str, batch: &[TraceSpan]) -> Value {
     let resource = [
         attribute("service.name", service),
         attribute("service.version", env!("CARGO_PKG_VERSION")),
@@ -164,13 +164,13 @@ fn random_span_id() -> String {
 }
 
 /// Encodes a span in OTLP's JSON, where ids are hexadecimal and 64-bit numbers are strings.
-fn encode_span(span: &Span) -> Value {
+fn encode_span(span: &TraceSpan) -> Value {
     const SPAN_KIND_INTERNAL: u8 = 1;
     const SPAN_KIND_SERVER: u8 = 2;
 
-    let trace_id = hex::encode(&span.trace[..16]);
-    let root_span_id = hex::encode(&span.trace[16..24]);
-    let kind = if span.stage == Stage::Rpc {
+    let trace_id = hex::encode(&span.trace_hash[..16]);
+    let root_span_id = hex::encode(&span.trace_hash[16..24]);
+    let kind = if span.stage == TraceStage::Rpc {
         SPAN_KIND_SERVER
     } else {
         SPAN_KIND_INTERNAL
@@ -182,7 +182,7 @@ fn encode_span(span: &Span) -> Value {
         .map(|(key, value)| attribute(key, value))
         .collect();
     if span.stage.is_of_transaction() {
-        let hash = format!("0x{}", hex::encode(span.trace));
+        let hash = format!("0x{}", hex::encode(span.trace_hash));
         attributes.push(attribute("axolotl.transaction", &hash));
     }
 
@@ -194,7 +194,7 @@ fn encode_span(span: &Span) -> Value {
         "endTimeUnixNano": unix_nanos(span.end),
         "attributes": attributes,
     });
-    if span.stage.is_first() {
+    if span.stage.is_root() {
         document["spanId"] = root_span_id.into();
     } else {
         document["spanId"] = random_span_id().into();

@@ -22,12 +22,12 @@ const SEARCHED_BYTES: usize = 16 << 10;
 /// An HTTP URL from a setting, which may have credentials. `Display` and `Debug` print it as
 /// [`shown`] does.
 #[derive(Clone, PartialEq, Eq)]
-pub struct PrivateUrl {
+pub struct RedactedUrl {
     text: String,
     parsed: Url,
 }
 
-impl PrivateUrl {
+impl RedactedUrl {
     /// Reads one URL; `None` for anything else.
     pub fn parse(text: &str) -> Option<Self> {
         Some(Self {
@@ -47,13 +47,13 @@ impl PrivateUrl {
     }
 }
 
-impl fmt::Display for PrivateUrl {
+impl fmt::Display for RedactedUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&shown(&self.text))
     }
 }
 
-impl fmt::Debug for PrivateUrl {
+impl fmt::Debug for RedactedUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }
@@ -75,15 +75,15 @@ pub fn shown(url: &str) -> String {
 
 /// The parts of a URL that may be credentials, longest first.
 #[derive(Clone)]
-pub struct Secrets(Vec<String>);
+pub struct UrlSecrets(Vec<String>);
 
-impl fmt::Debug for Secrets {
+impl fmt::Debug for UrlSecrets {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Secrets(…)")
     }
 }
 
-impl Secrets {
+impl UrlSecrets {
     /// Collects the possible secrets of a URL: path segments, query values, user name, password,
     /// and the Basic credentials made from the last two. Each is kept raw and percent-decoded.
     pub fn of(url: &Url) -> Self {

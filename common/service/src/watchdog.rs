@@ -9,11 +9,11 @@ const CHECKS_PER_TIMEOUT: u32 = 4;
 /// Notifies systemd until it is dropped.
 #[derive(Debug)]
 #[must_use = "notifications stop when this is dropped"]
-pub struct Watchdog {
+pub struct SystemdWatchdog {
     _task: Option<AbortOnDropHandle<()>>,
 }
 
-impl Watchdog {
+impl SystemdWatchdog {
     /// Runs `check` periodically on the current runtime, and notifies systemd each time `check`
     /// returns. Does nothing in a process without a watchdog.
     ///

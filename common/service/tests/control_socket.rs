@@ -44,7 +44,7 @@ async fn the_log_filter_changes_while_the_process_runs() {
     let (status, why) = set(&path, "debug").await;
     assert_eq!(
         (status, why),
-        (400, telemetry::FilterError::NoLog.to_string())
+        (400, telemetry::LogFilterError::NoLog.to_string())
     );
     telemetry::init(telemetry::LogFormat::Text, "", "warn");
     assert!(!tracing::enabled!(tracing::Level::DEBUG));

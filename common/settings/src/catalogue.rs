@@ -6,7 +6,7 @@ use axolotl_userfile::value::list;
 use clap::{Arg, Args, Command, builder::ArgExt};
 use serde::{Deserialize, Serialize};
 
-use crate::marks::{Secret, Unused};
+use crate::marks::{SecretMark, UnusedByLauncherMark};
 
 /// What a process does for a chain.
 #[derive(
@@ -80,15 +80,18 @@ pub fn is_path(argument: &Arg) -> bool {
 
 /// The declarations of every setting, by the name of its variable. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct Catalogue(Arc<BTreeMap<String, Vec<(Role, Arg)>>>);
+pub struct SettingsCatalogue(Arc<BTreeMap<String, Vec<(Role, Arg)>>>);
 
-impl Catalogue {
+impl SettingsCatalogue {
     /// Collects the arguments of each role's command that have a variable.
     pub fn new(commands: &[(Role, &Command)]) -> Self {
         let compose_entry = |name: &'static str| {
             (
                 name.to_owned(),
-                vec![(Role::Launcher, Arg::new(name).add(Unused::WITHOUT_DOCKER))],
+                vec![(
+                    Role::Launcher,
+                    Arg::new(name).add(UnusedByLauncherMark::WITHOUT_DOCKER),
+                )],
             )
         };
         let mut by_name = BTreeMap::from(COMPOSE_ONLY_VARIABLES.map(compose_entry));
@@ -119,7 +122,7 @@ impl Catalogue {
     }
 
     /// Returns the settings of a role with their defaults, by name.
-    pub fn of(&self, role: Role) -> impl Iterator<Item = (&str, Option<&str>)> {
+    pub fn settings_of(&self, role: Role) -> impl Iterator<Item = (&str, Option<&str>)> {
         self.0.keys().filter_map(move |name| {
             let default = self.get(role, name)?.get_default_values().first();
             Some((name.as_str(), default.and_then(|text| text.to_str())))
@@ -147,7 +150,7 @@ impl Catalogue {
     }
 
     /// Returns whether a setting has a mark.
-    pub fn is<M: ArgExt + Copy>(&self, name: &str) -> bool {
+    pub fn has_mark<M: ArgExt + Copy>(&self, name: &str) -> bool {
         self.mark::<M>(name).is_some()
     }
 
@@ -160,11 +163,11 @@ impl Catalogue {
 
     /// Returns a value for display, or a placeholder if it is a secret. Credentials in a URL are
     /// secrets too, but a user name for SSH is not.
-    pub fn shown(&self, name: &str, value: &str) -> String {
+    pub fn redacted(&self, name: &str, value: &str) -> String {
         let has_credentials =
             |url: &str| url.contains('@') && !url.contains("ssh://") && !url.contains("@sha256:");
-        let is_secret =
-            self.is::<Secret>(name) || (!self.is_path(name) && list(value).any(has_credentials));
+        let is_secret = self.has_mark::<SecretMark>(name)
+            || (!self.is_path(name) && list(value).any(has_credentials));
 
         if is_secret {
             return "(hidden)".to_owned();

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fmt::Display, path::Path, str::FromStr};
 /// All faults of a configuration, one line each.
 #[derive(Clone, Debug, Default, PartialEq, Eq, thiserror::Error)]
 #[error("{}", lines.join("\n"))]
-pub struct Faults {
+pub struct ConfigurationFaults {
     /// The messages.
     pub lines: Vec<String>,
     /// Settings whose values were refused. Their defaults are used instead, so that the remaining
@@ -15,7 +15,7 @@ pub struct Faults {
     transient_count: usize,
 }
 
-impl Faults {
+impl ConfigurationFaults {
     /// Returns one fault.
     pub fn one(fault: impl Display) -> Self {
         let mut faults = Self::default();

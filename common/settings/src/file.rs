@@ -15,16 +15,16 @@ const MAX_BYTES: u64 = 1 << 20;
 /// A settings file that cannot be read or parsed.
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {fault}", path.display())]
-pub struct FileError {
+pub struct SettingsFileError {
     /// The file.
     pub path: PathBuf,
     /// Cause.
-    pub fault: FileFault,
+    pub fault: SettingsFileFault,
 }
 
 /// What is wrong with a file. No fault quotes a value, which may be a secret.
 #[derive(Debug, thiserror::Error)]
-pub enum FileFault {
+pub enum SettingsFileFault {
     /// The file cannot be read.
     #[error(transparent)]
     Io(#[from] io::Error),
@@ -58,12 +58,12 @@ pub enum FileFault {
 
 /// A setting in a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Entry {
+pub struct SettingsFileEntry {
     /// The role whose table contains the entry. `None` at the top level, where the entry applies to
     /// every role that has the setting.
-    pub table: Option<Role>,
+    pub role_table: Option<Role>,
     /// The name of the setting's variable.
-    pub name: String,
+    pub variable_name: String,
     /// The value, as a variable would hold it.
     pub value: String,
     /// The entry's line number, if the value is empty and the file is TOML.
@@ -78,7 +78,7 @@ pub struct SettingsFile {
     /// The file's content.
     pub text: String,
     /// The settings in the file.
-    pub entries: Vec<Entry>,
+    pub entries: Vec<SettingsFileEntry>,
 }
 
 impl SettingsFile {
@@ -87,7 +87,7 @@ impl SettingsFile {
     ///
     /// # Errors
     /// When the file cannot be read or parsed.
-    pub fn read(path: &Path) -> Result<Self, FileError> {
+    pub fn read(path: &Path) -> Result<Self, SettingsFileError> {
         Self::read_as(path, path)
     }
 
@@ -95,21 +95,21 @@ impl SettingsFile {
     ///
     /// # Errors
     /// As [`Self::read`].
-    pub fn read_as(copy: &Path, origin: &Path) -> Result<Self, FileError> {
+    pub fn read_as(copy: &Path, origin: &Path) -> Result<Self, SettingsFileError> {
         let read = || {
             Self::parse(
                 std::path::absolute(origin)?,
                 axolotl_userfile::read_up_to(copy, MAX_BYTES)?,
             )
         };
-        read().map_err(|fault| FileError {
+        read().map_err(|fault| SettingsFileError {
             path: copy.to_owned(),
             fault,
         })
     }
 
     /// Parses the text of the file at `path`.
-    pub(crate) fn parse(path: PathBuf, text: String) -> Result<Self, FileFault> {
+    pub(crate) fn parse(path: PathBuf, text: String) -> Result<Self, SettingsFileFault> {
         let is_toml = path
             .extension()
             .is_some_and(|extension| extension.eq_ignore_ascii_case("toml"));
@@ -133,7 +133,7 @@ impl SettingsFile {
         let entry = self
             .entries
             .iter()
-            .rfind(|entry| entry.table == table && entry.name == name)?;
+            .rfind(|entry| entry.role_table == table && entry.variable_name == name)?;
         Some(entry.value.as_str()).filter(|value| !value.is_empty())
     }
 }
@@ -159,10 +159,10 @@ fn looks_like_toml(text: &str) -> bool {
     has_toml_line || has_only_lower_case_keys()
 }
 
-fn toml_entries(text: &str) -> Result<Vec<Entry>, FileFault> {
+fn toml_entries(text: &str) -> Result<Vec<SettingsFileEntry>, SettingsFileFault> {
     let line_ends: Vec<usize> = text.match_indices('\n').map(|(offset, _)| offset).collect();
     let line_of = |offset: usize| line_ends.partition_point(|end| *end < offset) + 1;
-    let fault = |offset: usize, detail: &str| FileFault::Toml {
+    let fault = |offset: usize, detail: &str| SettingsFileFault::Toml {
         line: line_of(offset),
         detail: detail.to_owned(),
     };
@@ -170,7 +170,7 @@ fn toml_entries(text: &str) -> Result<Vec<Entry>, FileFault> {
     let top = DeTable::parse(text)
         .map_err(|error| fault(error.span().map_or(0, |span| span.start), error.message()))?;
 
-    let mut entries: Vec<Entry> = Vec::new();
+    let mut entries: Vec<SettingsFileEntry> = Vec::new();
     let mut tables = vec![(None, top.get_ref())];
     while let Some((table, fields)) = tables.pop() {
         for (key, value) in fields {
@@ -182,16 +182,16 @@ fn toml_entries(text: &str) -> Result<Vec<Entry>, FileFault> {
                     .into_iter()
                     .find(|role| role.name().eq_ignore_ascii_case(key));
                 let name = key.to_owned();
-                tables.push((Some(role.ok_or(FileFault::Table { name })?), inner));
+                tables.push((Some(role.ok_or(SettingsFileFault::Table { name })?), inner));
                 continue;
             }
 
             let name = key.to_uppercase().replace('-', "_");
             let is_duplicate = entries
                 .iter()
-                .any(|entry| entry.table == table && entry.name == name);
+                .any(|entry| entry.role_table == table && entry.variable_name == name);
             if is_duplicate {
-                return Err(FileFault::Twice { name });
+                return Err(SettingsFileFault::Twice { name });
             }
 
             let offset = value.span().start;
@@ -203,9 +203,9 @@ fn toml_entries(text: &str) -> Result<Vec<Entry>, FileFault> {
             };
             let value = text_of(value.get_ref()).ok_or_else(unsupported_type)?;
             let empty_value_line = value.is_empty().then(|| line_of(offset));
-            entries.push(Entry {
-                table,
-                name,
+            entries.push(SettingsFileEntry {
+                role_table: table,
+                variable_name: name,
                 value,
                 empty_value_line,
             });
@@ -232,7 +232,7 @@ fn text_of(value: &DeValue<'_>) -> Option<String> {
     })
 }
 
-fn env_entries(text: &str) -> Result<Vec<Entry>, FileFault> {
+fn env_entries(text: &str) -> Result<Vec<SettingsFileEntry>, SettingsFileFault> {
     let mut entries = Vec::new();
     for (line, content) in (1..).zip(text.lines().map(str::trim)) {
         if content.is_empty() || content.starts_with(['#', ';']) {
@@ -240,10 +240,12 @@ fn env_entries(text: &str) -> Result<Vec<Entry>, FileFault> {
         }
 
         let content = content.strip_prefix("export ").unwrap_or(content);
-        let (name, value) = content.split_once('=').ok_or(FileFault::Line { line })?;
-        entries.push(Entry {
-            table: None,
-            name: name.trim().to_owned(),
+        let (name, value) = content
+            .split_once('=')
+            .ok_or(SettingsFileFault::Line { line })?;
+        entries.push(SettingsFileEntry {
+            role_table: None,
+            variable_name: name.trim().to_owned(),
             value: env_value(value).to_owned(),
             empty_value_line: None,
         });

@@ -27,14 +27,14 @@ const PLATFORM_DIRECTORIES: [&str; 2] = ["/run/secrets", "/run/credentials"];
 
 /// A file with credentials whose mode is too permissive.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ExposedFile {
-    setting: String,
+pub struct ExposedCredentialFile {
+    setting_name: String,
     path: PathBuf,
     /// Whether others can write it, and not only read it.
-    pub is_writable: bool,
+    pub is_writable_by_others: bool,
 }
 
-impl ExposedFile {
+impl ExposedCredentialFile {
     /// Checks the file that a setting names. Skips pipes, devices and missing files, which are left
     /// to the code that reads them.
     pub fn find(setting: &str, path: &Path) -> Option<Self> {
@@ -47,9 +47,9 @@ impl ExposedFile {
             && !is_mounted_by_platform(path);
 
         (is_writable || reveals_secret).then(|| Self {
-            setting: setting.to_owned(),
+            setting_name: setting.to_owned(),
             path: path.to_owned(),
-            is_writable,
+            is_writable_by_others: is_writable,
         })
     }
 
@@ -77,11 +77,11 @@ fn is_mounted_by_platform(path: &Path) -> bool {
             .any(|directory| path.starts_with(directory))
 }
 
-impl fmt::Display for ExposedFile {
+impl fmt::Display for ExposedCredentialFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let setting = &self.setting;
+        let setting = &self.setting_name;
         let path = self.path.display();
-        if self.is_writable {
+        if self.is_writable_by_others {
             write!(
                 f,
                 "{setting}={path}: every user of this machine can write it; run `chmod o= {path}`, and check its content"
@@ -100,10 +100,11 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     use super::*;
-    use crate::sources::{Source, Value};
+    use crate::sources::{SettingSource, SettingValue};
 
     #[test]
-    fn a_secret_is_exposed_by_its_mode_unless_a_platform_mounts_it() {
+    fn a_secret_file_is_flagged_if_world_writable_or_if_world_readable_and_not_a_kubernetes_mount()
+    {
         let dir = tempfile::tempdir().unwrap();
         let (file, mounted) = (dir.path().join("..data/token"), dir.path().join("token"));
         fs::create_dir(dir.path().join("..data")).unwrap();
@@ -123,11 +124,11 @@ mod tests {
             ("RPC_TOKEN_FILE", &PathBuf::from("/dev/null"), 0o600, None),
         ] {
             fs::set_permissions(&file, fs::Permissions::from_mode(mode)).unwrap();
-            let value = Value::new(path.to_str().unwrap(), Source::Variable);
+            let value = SettingValue::new(path.to_str().unwrap(), SettingSource::Variable);
             let values = Values::from([(setting.to_owned(), value)]);
-            let found = ExposedFile::among(&values).next();
+            let found = ExposedCredentialFile::among(&values).next();
             assert_eq!(
-                found.map(|file| file.is_writable),
+                found.map(|file| file.is_writable_by_others),
                 expected,
                 "{setting} {mode:o}"
             );

@@ -2,11 +2,11 @@
 
 use std::fmt;
 
-use crate::{catalogue::Role, path::PathProblem, sources::Source};
+use crate::{catalogue::Role, path::PathProblem, sources::SettingSource};
 
 /// Why a setting does not do what it says.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Problem {
+pub enum SettingProblem {
     /// There is no such setting.
     Unknown {
         /// The setting that was probably meant.
@@ -48,44 +48,44 @@ pub enum Problem {
 
 /// A setting that does not do what it says.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Finding {
+pub struct SettingFinding {
     /// Name of the setting, as a variable.
-    pub name: String,
+    pub setting_name: String,
     /// Where the setting was given.
-    pub source: Source,
+    pub source: SettingSource,
     /// What is wrong with the setting.
-    pub problem: Problem,
+    pub problem: SettingProblem,
     /// Whether the problem prevents a start.
     pub is_fatal: bool,
 }
 
-impl Finding {
-    pub(crate) fn of_path(name: &str, source: Source, problem: PathProblem) -> Self {
+impl SettingFinding {
+    pub(crate) fn of_path(name: &str, source: SettingSource, problem: PathProblem) -> Self {
         Self {
-            name: name.to_owned(),
+            setting_name: name.to_owned(),
             source,
             is_fatal: !matches!(problem, PathProblem::Literal { .. }),
-            problem: Problem::Path(problem),
+            problem: SettingProblem::Path(problem),
         }
     }
 }
 
-impl fmt::Display for Finding {
+impl fmt::Display for SettingFinding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = self.name.escape_debug();
+        let name = self.setting_name.escape_debug();
         match &self.source {
-            Source::Variable | Source::Flag => write!(f, "{name} ")?,
+            SettingSource::Variable | SettingSource::Flag => write!(f, "{name} ")?,
             source => write!(f, "{name} (from {source}) ")?,
         }
 
         match &self.problem {
-            Problem::Unknown {
+            SettingProblem::Unknown {
                 nearest: Some(nearest),
             } => write!(f, "is not a setting; did you mean {nearest}?"),
-            Problem::Unknown { nearest: None } => {
+            SettingProblem::Unknown { nearest: None } => {
                 f.write_str("is not a setting; `axolotl config show --all` lists them")
             }
-            Problem::OtherRole { roles } => {
+            SettingProblem::OtherRole { roles } => {
                 let roles: Vec<&str> = roles.iter().map(|role| role.name()).collect();
                 write!(
                     f,
@@ -93,15 +93,15 @@ impl fmt::Display for Finding {
                     roles.join(" and the ")
                 )
             }
-            Problem::NoEffect { why } => write!(f, "has no effect: {why}"),
-            Problem::Path(problem) => problem.fmt(f),
-            Problem::Empty { line } => write!(
+            SettingProblem::NoEffect { why } => write!(f, "has no effect: {why}"),
+            SettingProblem::Path(problem) => problem.fmt(f),
+            SettingProblem::Empty { line } => write!(
                 f,
                 "in line {line}: an empty value would leave the default in force; give one, or remove the line"
             ),
-            Problem::Entry { why } => f.write_str(why),
-            Problem::Partial { why } => f.write_str(why),
-            Problem::Running { role } => write!(
+            SettingProblem::Entry { why } => f.write_str(why),
+            SettingProblem::Partial { why } => f.write_str(why),
+            SettingProblem::Running { role } => write!(
                 f,
                 "has no effect: a {role} is already running with another value; run `axolotl down` first to apply it"
             ),

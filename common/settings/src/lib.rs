@@ -36,12 +36,12 @@ pub mod sources;
 pub mod value;
 
 pub use self::{
-    catalogue::{Catalogue, Role},
-    faults::Faults,
+    catalogue::{Role, SettingsCatalogue},
+    faults::ConfigurationFaults,
     file::SettingsFile,
-    finding::{Finding, Problem},
-    line::Line,
-    plan::{Launcher, Plan},
+    finding::{SettingFinding, SettingProblem},
+    line::RawCommandLine,
+    plan::{Launcher, SettingsPlan},
     service::Service,
-    sources::{Source, Sources, Value, Values},
+    sources::{SettingSource, SettingSources, SettingValue, Values},
 };

@@ -19,29 +19,29 @@ use clap::{
 
 use crate::{
     catalogue::{Role, is_path, variable_of},
-    faults::Faults,
-    finding::Finding,
-    marks::Stdin,
+    faults::ConfigurationFaults,
+    finding::SettingFinding,
+    marks::AcceptsStdinMark,
     service::{refusal, valid_items, with_default},
-    sources::{Source, Sources},
+    sources::{SettingSource, SettingSources},
 };
 
 /// A command line whose values are not parsed yet.
 #[derive(Clone, Debug, Default)]
-pub struct Line {
+pub struct RawCommandLine {
     /// The subcommands, outermost first.
-    pub commands: Vec<String>,
+    pub subcommands: Vec<String>,
     /// The flags that are settings, by the names of their variables.
-    pub flags: BTreeMap<String, OsString>,
+    pub setting_flags: BTreeMap<String, OsString>,
     /// One message for each flag that the service does not have.
-    pub unknown_flags: Vec<String>,
+    pub unknown_flag_messages: Vec<String>,
     /// The values of the path arguments that are not settings.
     path_arguments: Vec<String>,
     /// The settings that the command has.
     setting_names: Vec<String>,
 }
 
-impl Line {
+impl RawCommandLine {
     /// Reads as much as possible of a client's command line, and ignores its errors. clap reports
     /// them later, when it parses with the command that [`Self::resolve`] returns.
     ///
@@ -75,7 +75,7 @@ impl Line {
                 // clap stops at the first unknown flag, so remove that flag and parse again.
                 Err(error) => {
                     let message = remove_unknown(&mut arguments, &error).ok_or(error)?;
-                    line.unknown_flags.push(message);
+                    line.unknown_flag_messages.push(message);
                 }
             }
         }
@@ -96,7 +96,7 @@ impl Line {
 
             let values: Vec<&OsStr> = matches.get_raw(id).into_iter().flatten().collect();
             if let Some(name) = variable {
-                self.flags
+                self.setting_flags
                     .insert(name.to_owned(), values.join(",".as_ref()));
             } else if is_path(argument) {
                 self.path_arguments.extend(
@@ -110,16 +110,16 @@ impl Line {
         if let Some((name, matches)) = matches.subcommand()
             && let Some(inner) = command.find_subcommand(name)
         {
-            self.commands.push(name.to_owned());
+            self.subcommands.push(name.to_owned());
             self.record(inner, matches);
         }
     }
 
     /// Returns a finding for each of the command's paths that is not expanded.
-    pub fn findings(&self, sources: &Sources, role: Role) -> Vec<Finding> {
+    pub fn findings(&self, sources: &SettingSources, role: Role) -> Vec<SettingFinding> {
         let flag_findings = self.path_arguments.iter().filter_map(|path| {
             let (_, problem) = sources.expand(path);
-            Some(Finding::of_path(path, Source::Flag, problem?))
+            Some(SettingFinding::of_path(path, SettingSource::Flag, problem?))
         });
         let setting_findings = self
             .setting_names
@@ -133,11 +133,11 @@ impl Line {
     pub fn resolve(
         &self,
         command: Command,
-        sources: &Sources,
+        sources: &SettingSources,
         role: Role,
-        faults: &mut Faults,
+        faults: &mut ConfigurationFaults,
     ) -> Command {
-        map_args_along(command, &self.commands, &mut |argument| {
+        map_args_along(command, &self.subcommands, &mut |argument| {
             let argument = with_setting(argument, sources, role, faults);
             if is_path(&argument) {
                 return with_path_expansion(argument, sources.clone());
@@ -178,14 +178,19 @@ fn map_args_along(
 }
 
 /// Makes an argument use the effective value of its setting, whichever source that comes from.
-fn with_setting(argument: Arg, sources: &Sources, role: Role, faults: &mut Faults) -> Arg {
+fn with_setting(
+    argument: Arg,
+    sources: &SettingSources,
+    role: Role,
+    faults: &mut ConfigurationFaults,
+) -> Arg {
     let Some(name) = variable_of(&argument) else {
         return argument;
     };
     let variable = sources.raw_variable(name);
 
     match sources.get(role, name) {
-        Some(value) if value.source == Source::Flag => argument,
+        Some(value) if value.source == SettingSource::Flag => argument,
         Some(value) => match valid_items(&argument, &value, sources, faults) {
             // If the variable already holds the value, let clap read it: unlike a default, a
             // variable counts for clap's `requires`.
@@ -205,13 +210,13 @@ fn with_setting(argument: Arg, sources: &Sources, role: Role, faults: &mut Fault
 }
 
 /// Gives a path argument a parser that runs the declared one, and then expands `~` and `$NAME`.
-fn with_path_expansion(argument: Arg, sources: Sources) -> Arg {
+fn with_path_expansion(argument: Arg, sources: SettingSources) -> Arg {
     let declared = argument.clone();
     argument.value_parser(OsStringValueParser::new().try_map(move |path| {
         match (refusal(&declared, &path), path.to_str()) {
             (Some(_), Some("")) => Err("the path is empty".to_owned()),
             (Some(why), _) => Err(why),
-            (None, Some("-")) if declared.get::<Stdin>().is_none() => Err(
+            (None, Some("-")) if declared.get::<AcceptsStdinMark>().is_none() => Err(
                 "this cannot be standard input or output; specify a path, or ./- if that is its name".to_owned(),
             ),
             (None, Some(text)) => Ok(PathBuf::from(sources.expand(text).0)),

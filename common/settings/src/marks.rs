@@ -6,7 +6,7 @@ use clap::builder::ArgExt;
 
 /// Names a file that the role reads, and that a launcher must therefore deliver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Input {
+pub enum InputFileMark {
     /// The user provides the file.
     File,
     /// The registry creates the file if it is missing.
@@ -17,24 +17,24 @@ pub enum Input {
 
 /// The setting protects something. If it cannot take effect, the start is refused.
 #[derive(Clone, Copy, Debug)]
-pub struct Security;
+pub struct SecurityMark;
 
 /// The value is never shown.
 #[derive(Clone, Copy, Debug)]
-pub struct Secret;
+pub struct SecretMark;
 
 /// An empty flag is refused instead of counting as unset, because it usually comes from a shell
 /// variable without a value.
 #[derive(Clone, Copy, Debug)]
-pub struct NonEmpty;
+pub struct NonEmptyMark;
 
 /// A path for which `-` means standard input. Commands refuse `-` for any other path.
 #[derive(Clone, Copy, Debug)]
-pub struct Stdin;
+pub struct AcceptsStdinMark;
 
 /// How nodes that a registry starts get a node setting. Without this mark they inherit it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Managed {
+pub enum ManagedNodeMark {
     /// The registry chooses the value for each node.
     PerNode,
     /// Nodes get the setting only from `[node]` or `NODE_ENV`. A value that is given to all roles
@@ -44,14 +44,14 @@ pub enum Managed {
 
 /// Why a launcher cannot apply the setting.
 #[derive(Clone, Copy, Debug)]
-pub struct Unused {
+pub struct UnusedByLauncherMark {
     /// Why `axolotl up` cannot apply the setting to local processes. `None` if it can.
-    pub processes: Option<&'static str>,
+    pub reason_with_processes: Option<&'static str>,
     /// Why the Compose file cannot apply the setting. `None` if it can.
-    pub compose: Option<&'static str>,
+    pub reason_with_compose: Option<&'static str>,
 }
 
-impl Unused {
+impl UnusedByLauncherMark {
     /// A setting of the Docker runtime.
     pub const WITHOUT_DOCKER: Self = Self::with_processes("it applies with --docker only");
     /// A setting of the process runtime.
@@ -79,23 +79,23 @@ impl Unused {
     /// Returns the mark of a setting that no launcher applies.
     pub const fn always(why: &'static str) -> Self {
         Self {
-            processes: Some(why),
-            compose: Some(why),
+            reason_with_processes: Some(why),
+            reason_with_compose: Some(why),
         }
     }
 
     /// Returns the mark of a setting that only the Compose file applies.
     pub const fn with_processes(why: &'static str) -> Self {
         Self {
-            processes: Some(why),
-            compose: None,
+            reason_with_processes: Some(why),
+            reason_with_compose: None,
         }
     }
 
     const fn with_compose(why: &'static str) -> Self {
         Self {
-            processes: None,
-            compose: Some(why),
+            reason_with_processes: None,
+            reason_with_compose: Some(why),
         }
     }
 
@@ -103,7 +103,7 @@ impl Unused {
     #[must_use]
     pub const fn unless_overridden(self) -> Self {
         Self {
-            compose: Self::NEEDS_OVERRIDE.compose,
+            reason_with_compose: Self::NEEDS_OVERRIDE.reason_with_compose,
             ..self
         }
     }
@@ -112,19 +112,19 @@ impl Unused {
 /// Another program has a variable of this name, so it is no mistake if the variable has no effect
 /// here.
 #[derive(Clone, Copy, Debug)]
-pub struct Foreign;
+pub struct ForeignVariableMark;
 
 /// The Helm chart sets the setting from the chart value with this path. An empty path means that
 /// the chart chooses the value itself.
 #[derive(Clone, Copy, Debug)]
-pub struct Chart(pub &'static str);
+pub struct HelmValueMark(pub &'static str);
 
-impl ArgExt for Input {}
-impl ArgExt for Security {}
-impl ArgExt for Secret {}
-impl ArgExt for NonEmpty {}
-impl ArgExt for Stdin {}
-impl ArgExt for Managed {}
-impl ArgExt for Unused {}
-impl ArgExt for Foreign {}
-impl ArgExt for Chart {}
+impl ArgExt for InputFileMark {}
+impl ArgExt for SecurityMark {}
+impl ArgExt for SecretMark {}
+impl ArgExt for NonEmptyMark {}
+impl ArgExt for AcceptsStdinMark {}
+impl ArgExt for ManagedNodeMark {}
+impl ArgExt for UnusedByLauncherMark {}
+impl ArgExt for ForeignVariableMark {}
+impl ArgExt for HelmValueMark {}

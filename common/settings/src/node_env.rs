@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_may_be_a_list() {
+    fn node_env_entries_round_trip_even_if_their_values_contain_commas() {
         let entries = [
             ("RPC_METHODS", "eth_,axolotl_status"),
             ("RUST_LOG", "info,axolotl_rpc=debug"),

@@ -1,6 +1,6 @@
 //! What each role gets when one launcher starts a whole chain from one set of settings.
 //!
-//! Every setting that was given either reaches a role or yields a [`Finding`].
+//! Every setting that was given either reaches a role or yields a [`SettingFinding`].
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -8,12 +8,14 @@ use std::{
 };
 
 use crate::{
-    catalogue::{Catalogue, Role},
-    finding::{Finding, Problem},
-    marks::{Foreign, Input, Managed, Security, Unused},
+    catalogue::{Role, SettingsCatalogue},
+    finding::{SettingFinding, SettingProblem},
+    marks::{
+        ForeignVariableMark, InputFileMark, ManagedNodeMark, SecurityMark, UnusedByLauncherMark,
+    },
     node_env,
     path::{is_directory_for_url, is_pipe},
-    sources::{Source, Sources, Value, Values, unknown},
+    sources::{SettingSource, SettingSources, SettingValue, Values, unknown},
 };
 
 /// The settings that each make a gateway ask its clients for a credential.
@@ -34,7 +36,7 @@ pub enum Launcher {
 
 impl Launcher {
     /// Returns whether the launcher chooses the value of a role's setting, or has no use for it.
-    pub fn decides(self, catalogue: &Catalogue, role: Role, name: &str) -> bool {
+    pub fn overrides_setting(self, catalogue: &SettingsCatalogue, role: Role, name: &str) -> bool {
         match role {
             Role::Node => is_per_node(catalogue, name),
             _ => self.why_unused(catalogue, role, name).is_some(),
@@ -42,45 +44,50 @@ impl Launcher {
     }
 
     /// Returns why this launcher cannot give a setting to a role, or `None` if nothing prevents it.
-    fn why_unused(self, catalogue: &Catalogue, role: Role, name: &str) -> Option<&'static str> {
-        let unused = catalogue.get(role, name)?.get::<Unused>()?;
+    fn why_unused(
+        self,
+        catalogue: &SettingsCatalogue,
+        role: Role,
+        name: &str,
+    ) -> Option<&'static str> {
+        let unused = catalogue.get(role, name)?.get::<UnusedByLauncherMark>()?;
         match self {
-            Self::Processes => unused.processes,
-            Self::Compose => unused.compose,
+            Self::Processes => unused.reason_with_processes,
+            Self::Compose => unused.reason_with_compose,
         }
     }
 }
 
-fn is_per_node(catalogue: &Catalogue, name: &str) -> bool {
-    catalogue.mark(name) == Some(Managed::PerNode)
+fn is_per_node(catalogue: &SettingsCatalogue, name: &str) -> bool {
+    catalogue.mark(name) == Some(ManagedNodeMark::PerNode)
 }
 
 /// Returns whether nodes that a registry starts get a setting that was given to all roles.
-pub fn nodes_inherit(catalogue: &Catalogue, name: &str) -> bool {
-    catalogue.has(Role::Node, name) && !catalogue.is::<Managed>(name)
+pub fn nodes_inherit(catalogue: &SettingsCatalogue, name: &str) -> bool {
+    catalogue.has(Role::Node, name) && !catalogue.has_mark::<ManagedNodeMark>(name)
 }
 
 /// Returns the entries of `NODE_ENV`.
-fn node_env_entries(sources: &Sources) -> impl Iterator<Item = (String, Value)> {
+fn node_env_entries(sources: &SettingSources) -> impl Iterator<Item = (String, SettingValue)> {
     let entries = sources
         .get(Role::Registry, "NODE_ENV")
         .and_then(|list| node_env::parse(&list.text))
         .into_iter()
         .flatten();
     entries.map(|(name, text)| {
-        let value = sources.value(&name, &text, Source::NodeEnv);
+        let value = sources.value(&name, &text, SettingSource::NodeEnv);
         (name, value)
     })
 }
 
 /// Returns the settings that were given for all nodes of a chain.
-pub fn of_nodes(sources: &Sources) -> Values {
+pub fn of_nodes(sources: &SettingSources) -> Values {
     let catalogue = &sources.catalogue;
-    let given = catalogue.of(Role::Node).filter_map(|(name, _)| {
+    let given = catalogue.settings_of(Role::Node).filter_map(|(name, _)| {
         let value = sources.get(Role::Node, name);
         // A flag belongs to the registry or gateway that was started with it.
-        let inherited =
-            value.filter(|value| nodes_inherit(catalogue, name) && value.source != Source::Flag);
+        let inherited = value
+            .filter(|value| nodes_inherit(catalogue, name) && value.source != SettingSource::Flag);
         let value = inherited.or_else(|| sources.in_table(Role::Node, name))?;
         Some((name.to_owned(), value))
     });
@@ -93,12 +100,12 @@ pub fn of_nodes(sources: &Sources) -> Values {
 
 /// Returns what a registry passes to the nodes that it starts. For a setting that both roles have,
 /// the registry's own value is the nodes' default.
-pub fn of_managed_nodes(sources: &Sources) -> Values {
+pub fn of_managed_nodes(sources: &SettingSources) -> Values {
     let catalogue = &sources.catalogue;
     let mut values = of_nodes(sources);
 
     let inherited_settings = catalogue
-        .of(Role::Registry)
+        .settings_of(Role::Registry)
         .filter(|(name, _)| nodes_inherit(catalogue, name));
     for (name, default) in inherited_settings {
         let is_set_for_nodes = values
@@ -108,7 +115,8 @@ pub fn of_managed_nodes(sources: &Sources) -> Values {
             continue;
         }
 
-        let default = default.map(|text| Value::new(text, Source::Implied("the registry")));
+        let default =
+            default.map(|text| SettingValue::new(text, SettingSource::Implied("the registry")));
         if let Some(value) = sources.get(Role::Registry, name).or(default) {
             values.insert(name.to_owned(), value);
         }
@@ -121,14 +129,14 @@ pub fn of_managed_nodes(sources: &Sources) -> Values {
 /// Returns the settings of a gateway whose nodes are configured by the same sources. A token for
 /// the whole chain protects the gateway too, or the gateway would let everybody through to the
 /// nodes.
-pub fn of_gateway(sources: &Sources) -> Values {
+pub fn of_gateway(sources: &SettingSources) -> Values {
     const TOKEN: &str = "RPC_TOKEN_FILE";
     const READ_TOKEN: &str = "READ_TOKEN_FILE";
-    let mut values = sources.of(Role::Gateway);
+    let mut values = sources.values_for(Role::Gateway);
 
     // Without the registry's read token, the gateway could not ask the registry for the nodes.
-    if let Some(Value { text, .. }) = sources.in_table(Role::Registry, READ_TOKEN) {
-        let implied = Value::new(text, Source::Implied(READ_TOKEN));
+    if let Some(SettingValue { text, .. }) = sources.in_table(Role::Registry, READ_TOKEN) {
+        let implied = SettingValue::new(text, SettingSource::Implied(READ_TOKEN));
         values.entry(READ_TOKEN.to_owned()).or_insert(implied);
     }
 
@@ -139,7 +147,7 @@ pub fn of_gateway(sources: &Sources) -> Values {
         .iter()
         .any(|name| values.contains_key(*name));
     if !has_own_credential && !token.source.is_for_one_role() {
-        let implied = Value::new(token.text.clone(), Source::Implied(TOKEN));
+        let implied = SettingValue::new(token.text.clone(), SettingSource::Implied(TOKEN));
         values.insert("GATEWAY_TOKEN_FILE".to_owned(), implied);
     }
 
@@ -148,34 +156,34 @@ pub fn of_gateway(sources: &Sources) -> Values {
 }
 
 /// Returns what a whole chain's sources give a role, whether or not a launcher can apply it.
-pub fn given(sources: &Sources, role: Role) -> Values {
+pub fn values_given_to(sources: &SettingSources, role: Role) -> Values {
     match role {
         Role::Gateway => of_gateway(sources),
         Role::Node => {
-            let mut values = sources.of(Role::Registry);
+            let mut values = sources.values_for(Role::Registry);
             values.retain(|name, _| nodes_inherit(&sources.catalogue, name));
             values.extend(of_nodes(sources));
             values
         }
-        role => sources.of(role),
+        role => sources.values_for(role),
     }
 }
 
 /// Returns the settings of a service that is started on its own. The variables are meant for this
 /// service alone, while the settings file describes the whole chain.
-pub fn of_service(sources: &Sources, role: Role) -> Values {
+pub fn of_service(sources: &SettingSources, role: Role) -> Values {
     let mut values = match role {
         Role::Gateway if sources.is_in_compose || !sources.is_variable("RPC_TOKEN_FILE") => {
             of_gateway(sources)
         }
-        role => sources.of(role),
+        role => sources.values_for(role),
     };
 
     if sources.is_in_compose && role == Role::Node {
         for (name, value) in of_nodes(sources) {
             let is_set_by_flag = values
                 .get(&name)
-                .is_some_and(|own| own.source == Source::Flag);
+                .is_some_and(|own| own.source == SettingSource::Flag);
             if !is_set_by_flag {
                 values.insert(name, value);
             }
@@ -184,11 +192,11 @@ pub fn of_service(sources: &Sources, role: Role) -> Values {
 
     // An empty variable for a setting with a default is usually a mistake in a template. Keep the
     // empty value, so that the setting's parser reports it.
-    for (name, default) in sources.catalogue.of(role) {
+    for (name, default) in sources.catalogue.settings_of(role) {
         if default.is_some() && sources.raw_variable(name).is_some() && !sources.is_in_compose {
             values
                 .entry(name.to_owned())
-                .or_insert_with(|| Value::new("", Source::Variable));
+                .or_insert_with(|| SettingValue::new("", SettingSource::Variable));
         }
     }
     values
@@ -196,23 +204,23 @@ pub fn of_service(sources: &Sources, role: Role) -> Values {
 
 /// The settings of each role of a chain.
 #[derive(Clone, Debug, Default)]
-pub struct Plan {
-    catalogue: Catalogue,
-    values: BTreeMap<Role, Values>,
+pub struct SettingsPlan {
+    catalogue: SettingsCatalogue,
+    values_by_role: BTreeMap<Role, Values>,
     /// The given settings that reach no role, or do not take full effect.
-    pub findings: Vec<Finding>,
+    pub findings: Vec<SettingFinding>,
 }
 
-impl Plan {
+impl SettingsPlan {
     /// Distributes the settings among the roles, and collects the findings.
-    pub fn new(sources: &Sources, launcher: Launcher) -> Self {
+    pub fn new(sources: &SettingSources, launcher: Launcher) -> Self {
         let mut plan = Self {
             catalogue: sources.catalogue.clone(),
-            values: BTreeMap::from([
-                (Role::Registry, sources.of(Role::Registry)),
+            values_by_role: BTreeMap::from([
+                (Role::Registry, sources.values_for(Role::Registry)),
                 (Role::Gateway, of_gateway(sources)),
                 (Role::Node, of_nodes(sources)),
-                (Role::Launcher, sources.of(Role::Launcher)),
+                (Role::Launcher, sources.values_for(Role::Launcher)),
             ]),
             findings: [sources.unknown_keys(), sources.misspelt()].concat(),
         };
@@ -224,14 +232,14 @@ impl Plan {
     }
 
     /// Returns the declarations of the settings.
-    pub fn catalogue(&self) -> &Catalogue {
+    pub fn catalogue(&self) -> &SettingsCatalogue {
         &self.catalogue
     }
 
     /// Returns the settings of a role.
     pub fn of(&self, role: Role) -> &Values {
         static NONE: Values = Values::new();
-        self.values.get(&role).unwrap_or(&NONE)
+        self.values_by_role.get(&role).unwrap_or(&NONE)
     }
 
     /// Returns the value of a role's setting.
@@ -240,12 +248,13 @@ impl Plan {
     }
 
     /// Returns the names of the security settings that were given and reach a role.
-    pub fn protection(&self) -> BTreeSet<&str> {
-        self.values
+    pub fn security_setting_names(&self) -> BTreeSet<&str> {
+        self.values_by_role
             .values()
             .flatten()
             .filter(|(name, value)| {
-                self.catalogue.is::<Security>(name) && !matches!(value.source, Source::Implied(_))
+                self.catalogue.has_mark::<SecurityMark>(name)
+                    && !matches!(value.source, SettingSource::Implied(_))
             })
             .map(|(name, _)| name.as_str())
             .collect()
@@ -253,15 +262,15 @@ impl Plan {
 
     /// Changes the value of each setting that names a file.
     pub fn map_files(&mut self, change: impl Fn(&str) -> String) {
-        let all = self.values.values_mut().flatten();
-        for (_, value) in all.filter(|(name, _)| self.catalogue.is::<Input>(name)) {
+        let all = self.values_by_role.values_mut().flatten();
+        for (_, value) in all.filter(|(name, _)| self.catalogue.has_mark::<InputFileMark>(name)) {
             value.text = change(&value.text);
         }
     }
 
     /// Resolves against `base` each relative directory that was given in place of a URL.
     pub fn anchor_directories(&mut self, base: &Path) {
-        for (name, value) in self.values.values_mut().flatten() {
+        for (name, value) in self.values_by_role.values_mut().flatten() {
             if is_directory_for_url(name, &value.text) {
                 let path = base.join(value.text.trim());
                 value.text = std::path::absolute(&path)
@@ -274,16 +283,27 @@ impl Plan {
 
     /// Returns a finding for each setting whose planned value differs from that of a running
     /// process. `running` returns the process's value of a setting.
-    pub fn unapplied(&self, role: Role, running: impl Fn(&str) -> Option<String>) -> Vec<Finding> {
+    pub fn unapplied(
+        &self,
+        role: Role,
+        running: impl Fn(&str) -> Option<String>,
+    ) -> Vec<SettingFinding> {
         self.of(role)
             .iter()
             .filter(|(name, value)| running(name).as_ref() != Some(&value.text))
-            .map(|(name, value)| finding(&self.catalogue, name, value, Problem::Running { role }))
+            .map(|(name, value)| {
+                finding(
+                    &self.catalogue,
+                    name,
+                    value,
+                    SettingProblem::Running { role },
+                )
+            })
             .collect()
     }
 
     /// Reports a setting of a role, if it was given.
-    fn report(&mut self, role: Role, name: &str, problem: Problem) {
+    fn report(&mut self, role: Role, name: &str, problem: SettingProblem) {
         let found = self
             .of(role)
             .get(name)
@@ -296,7 +316,7 @@ impl Plan {
     fn check_node_env(&mut self) {
         let catalogue = &self.catalogue;
         let Some(list) = self
-            .values
+            .values_by_role
             .get_mut(&Role::Registry)
             .and_then(|values| values.remove("NODE_ENV"))
         else {
@@ -308,7 +328,7 @@ impl Plan {
                 catalogue,
                 "NODE_ENV",
                 &list,
-                Problem::NoEffect { why },
+                SettingProblem::NoEffect { why },
             ));
             return;
         };
@@ -319,7 +339,7 @@ impl Plan {
                 if !is_per_node(catalogue, &name) {
                     continue;
                 }
-                Problem::NoEffect {
+                SettingProblem::NoEffect {
                     why: SET_BY_REGISTRY,
                 }
             } else if roles.is_empty() {
@@ -329,24 +349,24 @@ impl Plan {
                 }
                 unknown(catalogue, &name)
             } else {
-                Problem::OtherRole { roles }
+                SettingProblem::OtherRole { roles }
             };
 
-            let source = Source::NodeEnv;
+            let source = SettingSource::NodeEnv;
             self.findings.push(finding(
                 catalogue,
                 &name,
-                &Value::new(text, source),
+                &SettingValue::new(text, source),
                 problem,
             ));
         }
     }
 
     /// Removes what the launcher cannot apply, and reports each value that then reaches no role.
-    fn drop_inapplicable(&mut self, sources: &Sources, launcher: Launcher) {
+    fn drop_inapplicable(&mut self, sources: &SettingSources, launcher: Launcher) {
         let catalogue = &sources.catalogue;
         let other_than_nodes = self
-            .values
+            .values_by_role
             .iter_mut()
             .filter(|(role, _)| **role != Role::Node);
         for (role, values) in other_than_nodes {
@@ -355,15 +375,16 @@ impl Plan {
 
         let mut reported = BTreeSet::new();
         for role in [Role::Registry, Role::Gateway, Role::Launcher, Role::Node] {
-            for (name, value) in sources.of(role) {
+            for (name, value) in sources.values_for(role) {
                 let is_applied = if value.source.is_for_one_role() {
                     self.of(role).contains_key(&name)
                 } else {
-                    self.values
+                    self.values_by_role
                         .values()
                         .any(|values| values.contains_key(&name))
                 };
-                let is_foreign = value.source == Source::Variable && catalogue.is::<Foreign>(&name);
+                let is_foreign = value.source == SettingSource::Variable
+                    && catalogue.has_mark::<ForeignVariableMark>(&name);
                 if is_applied || is_foreign || name == "NODE_ENV" || !reported.insert(name.clone())
                 {
                     continue;
@@ -376,8 +397,12 @@ impl Plan {
                         .why_unused(catalogue, role, &name)
                         .unwrap_or_default(),
                 };
-                self.findings
-                    .push(finding(catalogue, &name, &value, Problem::NoEffect { why }));
+                self.findings.push(finding(
+                    catalogue,
+                    &name,
+                    &value,
+                    SettingProblem::NoEffect { why },
+                ));
             }
         }
     }
@@ -397,15 +422,20 @@ impl Plan {
             }
 
             found.extend(value.finding(name).map(|finding| (name.clone(), finding)));
-            if self.catalogue.is::<Input>(name) && is_pipe(value.text.as_ref()) {
+            if self.catalogue.has_mark::<InputFileMark>(name) && is_pipe(value.text.as_ref()) {
                 let why = "is a pipe, which only one process can read, and none after a restart; save it to a file";
                 let is_fatal =
                     role == Role::Node || launcher == Launcher::Compose || found.contains_key(name);
                 found.insert(
                     name.clone(),
-                    Finding {
+                    SettingFinding {
                         is_fatal,
-                        ..finding(&self.catalogue, name, value, Problem::Partial { why })
+                        ..finding(
+                            &self.catalogue,
+                            name,
+                            value,
+                            SettingProblem::Partial { why },
+                        )
                     },
                 );
             }
@@ -426,19 +456,27 @@ impl Plan {
             let why =
                 "protects the gateway, but each node's own port stays open; set RPC_TOKEN_FILE too";
             for name in GATEWAY_CREDENTIALS.into_iter().chain(["GATEWAY_METHODS"]) {
-                self.report(Role::Gateway, name, Problem::Partial { why });
+                self.report(Role::Gateway, name, SettingProblem::Partial { why });
             }
 
             let why = "the gateway cannot call such nodes; set RPC_TOKEN_FILE too";
             for name in ["RPC_JWT_SECRET_FILE", "RPC_JWT_PUBLIC_KEY_FILE"] {
-                self.report(Role::Node, name, Problem::NoEffect { why });
+                self.report(Role::Node, name, SettingProblem::NoEffect { why });
             }
 
             let why = "the gateway sends it to nodes that ask for none; set it for all roles";
-            self.report(Role::Gateway, "RPC_TOKEN_FILE", Problem::NoEffect { why });
+            self.report(
+                Role::Gateway,
+                "RPC_TOKEN_FILE",
+                SettingProblem::NoEffect { why },
+            );
         } else if !has_gateway_credential {
             let why = "protects the nodes, but the gateway lets everybody through; set GATEWAY_TOKEN_FILE too";
-            self.report(Role::Node, "RPC_TOKEN_FILE", Problem::Partial { why });
+            self.report(
+                Role::Node,
+                "RPC_TOKEN_FILE",
+                SettingProblem::Partial { why },
+            );
         }
 
         let is_local = self
@@ -446,18 +484,22 @@ impl Plan {
             .is_none_or(|address| address.starts_with("127.") || address == "::1");
         if launcher == Launcher::Processes && !is_local && !has(self, Role::Node, "TLS_CERT_FILE") {
             let why = "is the gateway's certificate; the nodes' own ports on BIND_ADDR serve plain HTTP, so firewall them";
-            self.report(Role::Gateway, "TLS_CERT_FILE", Problem::Partial { why });
+            self.report(
+                Role::Gateway,
+                "TLS_CERT_FILE",
+                SettingProblem::Partial { why },
+            );
         }
 
         if launcher == Launcher::Compose {
             let why = "limits the nodes that the registry starts, but not node1 to node4 of the Compose file";
-            self.report(Role::Registry, "NODE_CPUS", Problem::Partial { why });
+            self.report(Role::Registry, "NODE_CPUS", SettingProblem::Partial { why });
         }
 
         if has(self, Role::Registry, "GENESIS_TEMPLATE_FILE") {
             let why = "a genesis template has its own, in axolotl.timing";
             for name in ["EMPTY_BLOCK_INTERVAL", "MIN_BLOCK_INTERVAL"] {
-                self.report(Role::Registry, name, Problem::NoEffect { why });
+                self.report(Role::Registry, name, SettingProblem::NoEffect { why });
             }
         }
 
@@ -466,7 +508,7 @@ impl Plan {
             self.report(
                 Role::Registry,
                 "KEY_PASSWORD_FILE",
-                Problem::Partial { why },
+                SettingProblem::Partial { why },
             );
         }
     }
@@ -479,7 +521,7 @@ impl Plan {
             let given = self
                 .of(role)
                 .iter()
-                .filter(|(_, value)| !matches!(value.source, Source::Implied(_)));
+                .filter(|(_, value)| !matches!(value.source, SettingSource::Implied(_)));
             flat.extend(given.map(|(name, value)| (name.clone(), value.text.clone())));
         }
 
@@ -487,8 +529,9 @@ impl Plan {
         for (name, value) in self.of(Role::Node) {
             // Keep input files out of NODE_ENV unless the user put them there: Compose mounts only
             // the files that its own variables name.
-            let belongs_in_node_env = value.source == Source::NodeEnv
-                || (value.source.is_for_one_role() && !self.catalogue.is::<Input>(name));
+            let belongs_in_node_env = value.source == SettingSource::NodeEnv
+                || (value.source.is_for_one_role()
+                    && !self.catalogue.has_mark::<InputFileMark>(name));
             if belongs_in_node_env {
                 node_env_pairs.push((name.as_str(), value.text.as_str()));
             } else if nodes_inherit(&self.catalogue, name) {
@@ -501,7 +544,7 @@ impl Plan {
         }
 
         // Plan again from the variables alone, and report each value that did not survive.
-        let sources = Sources::new(
+        let sources = SettingSources::new(
             self.catalogue.clone(),
             flat.iter().map(|(name, text)| (name.into(), text.into())),
         );
@@ -510,10 +553,11 @@ impl Plan {
             let lost = self.unapplied(role, |name| replanned.text(role, name).map(str::to_owned));
             let why =
                 "with --docker, roles share one value of it; nodes cannot have files of their own";
-            self.findings.extend(lost.into_iter().map(|lost| Finding {
-                problem: Problem::NoEffect { why },
-                ..lost
-            }));
+            self.findings
+                .extend(lost.into_iter().map(|lost| SettingFinding {
+                    problem: SettingProblem::NoEffect { why },
+                    ..lost
+                }));
         }
         flat
     }
@@ -522,18 +566,23 @@ impl Plan {
 const SET_BY_REGISTRY: &str = "the registry sets it for each node";
 
 /// Returns a finding. It is fatal if a security setting, even a misspelt one, has no effect at all.
-fn finding(catalogue: &Catalogue, name: &str, value: &Value, problem: Problem) -> Finding {
+fn finding(
+    catalogue: &SettingsCatalogue,
+    name: &str,
+    value: &SettingValue,
+    problem: SettingProblem,
+) -> SettingFinding {
     let intended_name = match &problem {
-        Problem::Unknown {
+        SettingProblem::Unknown {
             nearest: Some(nearest),
         } => nearest,
         _ => name,
     };
-    Finding {
-        name: name.to_owned(),
+    SettingFinding {
+        setting_name: name.to_owned(),
         source: value.source.clone(),
-        is_fatal: catalogue.is::<Security>(intended_name)
-            && !matches!(problem, Problem::Partial { .. }),
+        is_fatal: catalogue.has_mark::<SecurityMark>(intended_name)
+            && !matches!(problem, SettingProblem::Partial { .. }),
         problem,
     }
 }

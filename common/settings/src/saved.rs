@@ -19,11 +19,11 @@ use serde::{Deserialize, Serialize};
 
 pub use self::origin::SettingsOrigin;
 use crate::{
-    catalogue::{Catalogue, Role},
-    marks::{Input, Security},
+    catalogue::{Role, SettingsCatalogue},
+    marks::{InputFileMark, SecurityMark},
     node_env,
     path::is_directory_for_url,
-    sources::{Source, Value, Values},
+    sources::{SettingSource, SettingValue, Values},
 };
 
 /// The launcher's file in the registry's data directory or settings volume. Relative paths in the
@@ -81,7 +81,7 @@ impl fmt::Debug for SavedSettings {
 
 impl SavedSettings {
     /// Takes the values that `of` returns for each role, without reading files.
-    pub fn new(catalogue: &Catalogue, of: impl Fn(Role) -> Values) -> Self {
+    pub fn new(catalogue: &SettingsCatalogue, of: impl Fn(Role) -> Values) -> Self {
         // Reduce NODE_ENV to the variables of libraries, which nothing else can carry. Its other
         // entries are saved among the nodes' settings.
         let mut library_variables = of(Role::Node);
@@ -97,14 +97,14 @@ impl SavedSettings {
             let mut values = of(role);
             values.insert(
                 "NODE_ENV".to_owned(),
-                Value::new(library_variables.as_str(), Source::NodeEnv),
+                SettingValue::new(library_variables.as_str(), SettingSource::NodeEnv),
             );
             values.retain(|name, value| catalogue.has(role, name) && !value.text.is_empty());
             settings.extend(values.into_iter().map(|(name, value)| SavedSetting {
                 role,
-                is_file: catalogue.is::<Input>(&name)
+                is_file: catalogue.has_mark::<InputFileMark>(&name)
                     && !FILES_BACKED_UP_ELSEWHERE.contains(&name.as_str()),
-                is_security: catalogue.is::<Security>(&name),
+                is_security: catalogue.has_mark::<SecurityMark>(&name),
                 name,
                 value: value.text,
             }));

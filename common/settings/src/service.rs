@@ -12,13 +12,13 @@ use axolotl_userfile::value::list;
 use clap::{Arg, Args, Command};
 
 use crate::{
-    catalogue::{Catalogue, Role, command_of, is_path, variable_of},
-    faults::Faults,
-    file_modes::ExposedFile,
-    line::Line,
-    marks::{NonEmpty, Security},
+    catalogue::{Role, SettingsCatalogue, command_of, is_path, variable_of},
+    faults::ConfigurationFaults,
+    file_modes::ExposedCredentialFile,
+    line::RawCommandLine,
+    marks::{NonEmptyMark, SecurityMark},
     plan,
-    sources::{Source, Sources, Value, Values},
+    sources::{SettingSource, SettingSources, SettingValue, Values},
 };
 
 /// The declared settings of a role.
@@ -30,7 +30,11 @@ pub trait Service: Args {
 
     /// Checks how the values fit together, and reads the files that they name. Returns `None` only
     /// after adding a fault.
-    fn validate(self, sources: &Sources, faults: &mut Faults) -> Option<Self::Config>;
+    fn validate(
+        self,
+        sources: &SettingSources,
+        faults: &mut ConfigurationFaults,
+    ) -> Option<Self::Config>;
 
     /// Returns what is unsafe about a valid configuration, for `config check` and the log.
     fn warnings(_config: &Self::Config) -> Vec<String> {
@@ -44,20 +48,25 @@ pub trait Service: Args {
     }
 
     /// Returns the secret files of a valid configuration that other users can read or write.
-    fn exposed_files(config: &Self::Config, values: &Values) -> BTreeSet<ExposedFile> {
+    fn exposed_files(config: &Self::Config, values: &Values) -> BTreeSet<ExposedCredentialFile> {
         let by_default = Self::default_secret_files(config)
             .into_iter()
             .filter(|(setting, _)| !values.contains_key(*setting))
-            .filter_map(|(setting, path)| ExposedFile::find(setting, path));
-        ExposedFile::among(values).chain(by_default).collect()
+            .filter_map(|(setting, path)| ExposedCredentialFile::find(setting, path));
+        ExposedCredentialFile::among(values)
+            .chain(by_default)
+            .collect()
     }
 
     /// Returns the configuration for exactly these values.
     ///
     /// # Errors
     /// Lists every fault.
-    fn read(values: &Values, sources: &Sources) -> Result<Self::Config, Faults> {
-        Faults::collect(|faults| {
+    fn read(
+        values: &Values,
+        sources: &SettingSources,
+    ) -> Result<Self::Config, ConfigurationFaults> {
+        ConfigurationFaults::collect(|faults| {
             let command = with_values(command_of::<Self>(), values, sources, faults);
             let args = command
                 .try_get_matches_from(["axolotl"])
@@ -72,16 +81,19 @@ pub trait Service: Args {
     ///
     /// # Errors
     /// Lists every fault.
-    fn from_flags(flags: &[&str]) -> Result<Self::Config, Faults> {
+    fn from_flags(flags: &[&str]) -> Result<Self::Config, ConfigurationFaults> {
         let command = command_of::<Self>();
         let arguments = ["axolotl"].iter().chain(flags).map(OsString::from);
-        let line = Line::of_service(&command, arguments.collect()).map_err(Faults::one)?;
-        if !line.unknown_flags.is_empty() {
-            return Err(Faults::one(line.unknown_flags.join("\n")));
+        let line = RawCommandLine::of_service(&command, arguments.collect())
+            .map_err(ConfigurationFaults::one)?;
+        if !line.unknown_flag_messages.is_empty() {
+            return Err(ConfigurationFaults::one(
+                line.unknown_flag_messages.join("\n"),
+            ));
         }
 
-        let sources =
-            Sources::new(Catalogue::new(&[(Self::ROLE, &command)]), []).with_flags(line.flags);
+        let sources = SettingSources::new(SettingsCatalogue::new(&[(Self::ROLE, &command)]), [])
+            .with_flags(line.setting_flags);
         Self::read(&plan::of_service(&sources, Self::ROLE), &sources)
     }
 }
@@ -90,8 +102,8 @@ pub trait Service: Args {
 fn with_values(
     command: Command,
     values: &Values,
-    sources: &Sources,
-    faults: &mut Faults,
+    sources: &SettingSources,
+    faults: &mut ConfigurationFaults,
 ) -> Command {
     command.mut_args(|argument| {
         let value = variable_of(&argument).and_then(|name| values.get(name));
@@ -122,25 +134,25 @@ pub(crate) fn with_default(argument: Arg, items: Vec<OsString>) -> Arg {
 /// argument's parser accepts. Adds a fault for each other item.
 pub(crate) fn valid_items(
     argument: &Arg,
-    value: &Value,
-    sources: &Sources,
-    faults: &mut Faults,
+    value: &SettingValue,
+    sources: &SettingSources,
+    faults: &mut ConfigurationFaults,
 ) -> Vec<OsString> {
     let name = variable_of(argument).unwrap_or_default();
     let text = value.text.as_str();
     let is_optional = argument.get_default_values().is_empty();
 
-    let is_empty_flag = text.is_empty() && value.source == Source::Flag;
-    if is_empty_flag && argument.get::<NonEmpty>().is_some() {
+    let is_empty_flag = text.is_empty() && value.source == SettingSource::Flag;
+    if is_empty_flag && argument.get::<NonEmptyMark>().is_some() {
         faults.invalid(name, text, "it is empty; name a file, or omit the flag");
     }
 
     // A value of only whitespace counts as unset, except for a security setting.
-    let is_blank = text.trim().is_empty() && argument.get::<Security>().is_none();
+    let is_blank = text.trim().is_empty() && argument.get::<SecurityMark>().is_none();
     let mut items: Vec<OsString> = match argument.get_value_delimiter() {
         Some(_) => list(text).map(Into::into).collect(),
         None if is_optional && (text.is_empty() || is_blank) => Vec::new(),
-        None if is_path(argument) => vec![sources.original(name, text)],
+        None if is_path(argument) => vec![sources.original_bytes(name, text)],
         None => vec![text.trim().into()],
     };
 
@@ -150,7 +162,7 @@ pub(crate) fn valid_items(
         };
 
         let item = item.to_string_lossy();
-        let shown = sources.catalogue.shown(name, &item);
+        let shown = sources.catalogue.redacted(name, &item);
         if text.is_empty() {
             faults.invalid(name, shown, "it is empty; omit it to use the default");
         } else if shown == item {

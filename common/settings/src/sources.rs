@@ -9,10 +9,10 @@ use std::{
 };
 
 use crate::{
-    catalogue::{Catalogue, Role},
+    catalogue::{Role, SettingsCatalogue},
     file::SettingsFile,
-    finding::{Finding, Problem},
-    marks::{Input, Security},
+    finding::{SettingFinding, SettingProblem},
+    marks::{InputFileMark, SecurityMark},
     path::{self, PathProblem},
 };
 
@@ -24,7 +24,7 @@ const MIN_MISSPELLING_SIMILARITY: f64 = 0.86;
 
 /// Where a value was given.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Source {
+pub enum SettingSource {
     /// A flag.
     Flag,
     /// An environment variable.
@@ -42,14 +42,14 @@ pub enum Source {
     Implied(&'static str),
 }
 
-impl Source {
+impl SettingSource {
     /// Returns whether the value was given to one role, and not to all that have the setting.
     pub fn is_for_one_role(&self) -> bool {
         matches!(self, Self::NodeEnv | Self::File { table: Some(_), .. })
     }
 }
 
-impl fmt::Display for Source {
+impl fmt::Display for SettingSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Flag => f.write_str("flag"),
@@ -67,65 +67,65 @@ impl fmt::Display for Source {
 
 /// The value of a setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Value {
+pub struct SettingValue {
     /// The value as a variable would hold it.
     pub text: String,
     /// Where the value was given.
-    pub source: Source,
+    pub source: SettingSource,
     /// Why the value is not expanded, if it is a path with such a problem.
-    problem: Option<PathProblem>,
+    path_problem: Option<PathProblem>,
 }
 
-impl Value {
+impl SettingValue {
     /// Returns a value that needs no expansion.
-    pub fn new(text: impl Into<String>, source: Source) -> Self {
+    pub fn new(text: impl Into<String>, source: SettingSource) -> Self {
         Self {
             text: text.into(),
             source,
-            problem: None,
+            path_problem: None,
         }
     }
 
     /// Returns the finding of a path that is not expanded.
-    pub fn finding(&self, name: &str) -> Option<Finding> {
-        Some(Finding::of_path(
+    pub fn finding(&self, name: &str) -> Option<SettingFinding> {
+        Some(SettingFinding::of_path(
             name,
             self.source.clone(),
-            self.problem.clone()?,
+            self.path_problem.clone()?,
         ))
     }
 }
 
 /// Values by the name of their variable.
-pub type Values = BTreeMap<String, Value>;
+pub type Values = BTreeMap<String, SettingValue>;
 
 /// Everything that a process was given.
 #[derive(Clone, Debug, Default)]
-pub struct Sources {
+pub struct SettingSources {
     /// Which settings exist.
-    pub catalogue: Catalogue,
+    pub catalogue: SettingsCatalogue,
     flags: BTreeMap<String, OsString>,
-    variables: BTreeMap<String, String>,
+    env_variables: BTreeMap<String, String>,
     /// The variables before [`Self::new`] cleaned them up, including empty ones.
-    raw_variables: BTreeMap<OsString, OsString>,
+    raw_env_variables: BTreeMap<OsString, OsString>,
     /// A file of variables: a systemd unit's `EnvironmentFile`, or Compose's `.env`.
     pub env_file: Option<SettingsFile>,
     /// The file of `--config`.
-    pub config: Option<SettingsFile>,
-    /// Whether the user did not name `config`, and it was remembered by a home (the directory in
+    pub config_file: Option<SettingsFile>,
+    /// Whether the user did not name `config_file`, and it was remembered by a home (the directory in
     /// which `axolotl up` keeps a chain).
-    pub is_remembered: bool,
+    pub is_config_remembered: bool,
     /// Whether this is a service of the Compose file, which gives all roles the same variables, and
     /// passes on empty ones.
     pub is_in_compose: bool,
 }
 
-impl Sources {
+impl SettingSources {
     /// Creates the sources from the variables of a process. Strips what `env $(cat FILE)` and
     /// `docker --env-file` copy verbatim from a file: a byte order mark, carriage returns and
     /// quotes. An empty variable counts as unset.
     pub fn new(
-        catalogue: Catalogue,
+        catalogue: SettingsCatalogue,
         variables: impl IntoIterator<Item = (OsString, OsString)>,
     ) -> Self {
         let raw: BTreeMap<OsString, OsString> = variables.into_iter().collect();
@@ -145,8 +145,8 @@ impl Sources {
         };
         Self {
             catalogue,
-            variables: raw.iter().filter_map(clean).collect(),
-            raw_variables: raw,
+            env_variables: raw.iter().filter_map(clean).collect(),
+            raw_env_variables: raw,
             ..Self::default()
         }
     }
@@ -158,11 +158,11 @@ impl Sources {
     }
 
     pub(crate) fn raw_variable(&self, name: &str) -> Option<&OsString> {
-        self.raw_variables.get(std::ffi::OsStr::new(name))
+        self.raw_env_variables.get(std::ffi::OsStr::new(name))
     }
 
     /// Returns the bytes of the flag or variable that `text` came from: a path need not be UTF-8.
-    pub fn original(&self, name: &str, text: &str) -> OsString {
+    pub fn original_bytes(&self, name: &str, text: &str) -> OsString {
         let given = self.flags.get(name).or_else(|| self.raw_variable(name));
         given
             .filter(|bytes| bytes.to_string_lossy() == text)
@@ -172,12 +172,12 @@ impl Sources {
 
     /// Expands a path from a flag or a variable.
     pub fn expand(&self, text: &str) -> (String, Option<PathProblem>) {
-        path::resolve(text, None, &|name| self.variables.get(name).cloned())
+        path::resolve(text, None, &|name| self.env_variables.get(name).cloned())
     }
 
     /// Returns a variable.
     pub fn variable(&self, name: &str) -> Option<&str> {
-        self.variables.get(name).map(String::as_str)
+        self.env_variables.get(name).map(String::as_str)
     }
 
     /// Returns whether a setting is among the flags or variables, or in the env file.
@@ -194,19 +194,19 @@ impl Sources {
     /// decides its value.
     pub fn unset(&mut self, name: &str) {
         self.flags.remove(name);
-        self.variables.remove(name);
-        self.raw_variables.remove(std::ffi::OsStr::new(name));
+        self.env_variables.remove(name);
+        self.raw_env_variables.remove(std::ffi::OsStr::new(name));
         if let Some(file) = &mut self.env_file {
-            file.entries.retain(|entry| entry.name != name);
+            file.entries.retain(|entry| entry.variable_name != name);
         }
     }
 
     /// Points each variable that names a file at its copy in a directory, where there is one.
     pub fn relocate(&mut self, directory: &Path) {
         let file_variables = self
-            .variables
+            .env_variables
             .iter_mut()
-            .filter(|(name, _)| self.catalogue.is::<Input>(name));
+            .filter(|(name, _)| self.catalogue.has_mark::<InputFileMark>(name));
         for (name, value) in file_variables {
             let copy = directory.join(name.to_lowercase());
             if copy.is_file() {
@@ -216,15 +216,15 @@ impl Sources {
     }
 
     /// Returns the value of a setting for a role, from the source with the highest precedence.
-    pub fn get(&self, role: Role, name: &str) -> Option<Value> {
+    pub fn get(&self, role: Role, name: &str) -> Option<SettingValue> {
         let flag = self
             .flags
             .get(name)
-            .map(|text| self.value(name, &text.to_string_lossy(), Source::Flag));
-        flag.or_else(|| Some(self.value(name, self.variable(name)?, Source::Variable)))
+            .map(|text| self.value(name, &text.to_string_lossy(), SettingSource::Flag));
+        flag.or_else(|| Some(self.value(name, self.variable(name)?, SettingSource::Variable)))
             .or_else(|| self.in_file(self.env_file.as_ref()?, None, name))
             .or_else(|| self.in_table(role, name))
-            .or_else(|| self.in_file(self.config.as_ref()?, None, name))
+            .or_else(|| self.in_file(self.config_file.as_ref()?, None, name))
     }
 
     /// Returns whether this value of a setting is a path.
@@ -235,40 +235,45 @@ impl Sources {
     /// Returns the entries of the settings file by table and name. Paths are resolved, so that the
     /// entries mean the same in a file in another directory.
     pub fn portable_entries(&self) -> BTreeMap<(Option<Role>, String), String> {
-        let Some(file) = &self.config else {
+        let Some(file) = &self.config_file else {
             return BTreeMap::new();
         };
         let entries = file.entries.iter().filter_map(|entry| {
-            let value = self.in_file(file, entry.table, &entry.name)?;
-            let text = match value.problem {
+            let value = self.in_file(file, entry.role_table, &entry.variable_name)?;
+            let text = match value.path_problem {
                 None | Some(PathProblem::Literal { .. }) => value.text,
                 Some(_) => entry.value.clone(),
             };
-            Some(((entry.table, entry.name.clone()), text))
+            Some(((entry.role_table, entry.variable_name.clone()), text))
         });
         entries.collect()
     }
 
     /// Returns a value that does not come from a file, and expands it if it is a path.
-    pub(crate) fn value(&self, name: &str, text: &str, source: Source) -> Value {
+    pub(crate) fn value(&self, name: &str, text: &str, source: SettingSource) -> SettingValue {
         if !self.is_path(name, text) {
-            return Value::new(text, source);
+            return SettingValue::new(text, source);
         }
         let (text, problem) = self.expand(text);
-        Value {
+        SettingValue {
             text,
             source,
-            problem,
+            path_problem: problem,
         }
     }
 
     /// Returns a value in a file. Relative paths start at the file's directory.
-    fn in_file(&self, file: &SettingsFile, table: Option<Role>, name: &str) -> Option<Value> {
+    fn in_file(
+        &self,
+        file: &SettingsFile,
+        table: Option<Role>,
+        name: &str,
+    ) -> Option<SettingValue> {
         let text = file.get(table, name)?;
         let path = file.path.clone();
-        let source = Source::File { path, table };
+        let source = SettingSource::File { path, table };
         if !self.is_path(name, text) {
-            return Some(Value::new(text, source));
+            return Some(SettingValue::new(text, source));
         }
 
         // `$NAME` in a path is a variable of the process, or else a top-level entry of the file.
@@ -276,22 +281,22 @@ impl Sources {
             let in_file = || {
                 Some(self.expand(file.get(None, name)?)).filter(|(_, problem)| problem.is_none())
             };
-            self.variables
+            self.env_variables
                 .get(name)
                 .cloned()
                 .or_else(|| Some(in_file()?.0))
         };
         let (text, problem) = path::resolve(text, file.path.parent(), &variable);
-        Some(Value {
+        Some(SettingValue {
             text,
             source,
-            problem,
+            path_problem: problem,
         })
     }
 
     /// Returns the value in a role's own table.
-    pub fn in_table(&self, role: Role, name: &str) -> Option<Value> {
-        let of = |role| self.in_file(self.config.as_ref()?, Some(role), name);
+    pub fn in_table(&self, role: Role, name: &str) -> Option<SettingValue> {
+        let of = |role| self.in_file(self.config_file.as_ref()?, Some(role), name);
         match role {
             // Launchers and clients have no table. They share settings such as the genesis and the
             // gateway's port with the gateway and the registry.
@@ -301,33 +306,38 @@ impl Sources {
     }
 
     /// Returns the values that were given for a role.
-    pub fn of(&self, role: Role) -> Values {
+    pub fn values_for(&self, role: Role) -> Values {
         let given = |(name, _): (&str, _)| Some((name.to_owned(), self.get(role, name)?));
-        self.catalogue.of(role).filter_map(given).collect()
+        self.catalogue.settings_of(role).filter_map(given).collect()
     }
 
     /// Returns a fatal finding for each key of the settings file that is unknown, is in the table
     /// of a role that does not have it, or is an empty security setting.
-    pub fn unknown_keys(&self) -> Vec<Finding> {
-        let Some(file) = &self.config else {
+    pub fn unknown_keys(&self) -> Vec<SettingFinding> {
+        let Some(file) = &self.config_file else {
             return Vec::new();
         };
         let findings = file.entries.iter().filter_map(|entry| {
-            let roles = self.catalogue.roles(&entry.name);
-            let problem = match entry.table {
-                _ if roles.is_empty() => unknown(&self.catalogue, &entry.name),
-                Some(role) if !roles.contains(&role) => Problem::OtherRole { roles },
-                _ if self.catalogue.is::<Security>(&entry.name) => Problem::Empty {
-                    line: entry.empty_value_line?,
-                },
+            let roles = self.catalogue.roles(&entry.variable_name);
+            let problem = match entry.role_table {
+                _ if roles.is_empty() => unknown(&self.catalogue, &entry.variable_name),
+                Some(role) if !roles.contains(&role) => SettingProblem::OtherRole { roles },
+                _ if self
+                    .catalogue
+                    .has_mark::<SecurityMark>(&entry.variable_name) =>
+                {
+                    SettingProblem::Empty {
+                        line: entry.empty_value_line?,
+                    }
+                }
                 _ => return None,
             };
 
-            Some(Finding {
-                name: entry.name.clone(),
-                source: Source::File {
+            Some(SettingFinding {
+                setting_name: entry.variable_name.clone(),
+                source: SettingSource::File {
                     path: file.path.clone(),
-                    table: entry.table,
+                    table: entry.role_table,
                 },
                 problem,
                 is_fatal: true,
@@ -337,25 +347,25 @@ impl Sources {
     }
 
     /// Returns the names of the variables and of the env file's entries, each with its source.
-    fn variable_sources(&self) -> BTreeMap<&str, Source> {
-        let mut all: BTreeMap<&str, Source> = self
-            .variables
+    fn variable_sources(&self) -> BTreeMap<&str, SettingSource> {
+        let mut all: BTreeMap<&str, SettingSource> = self
+            .env_variables
             .keys()
-            .map(|name| (name.as_str(), Source::Variable))
+            .map(|name| (name.as_str(), SettingSource::Variable))
             .collect();
         if let Some(file) = &self.env_file {
-            let source = Source::File {
+            let source = SettingSource::File {
                 path: file.path.clone(),
                 table: None,
             };
             let given = file.entries.iter().filter(|entry| !entry.value.is_empty());
-            all.extend(given.map(|entry| (entry.name.as_str(), source.clone())));
+            all.extend(given.map(|entry| (entry.variable_name.as_str(), source.clone())));
         }
         all
     }
 
     /// Returns the variables whose names are almost those of settings.
-    pub fn misspelt(&self) -> Vec<Finding> {
+    pub fn misspelt(&self) -> Vec<SettingFinding> {
         let findings = self
             .variable_sources()
             .into_iter()
@@ -370,10 +380,10 @@ impl Sources {
                 }
 
                 let nearest = self.catalogue.nearest(name, MIN_MISSPELLING_SIMILARITY)?;
-                Some(Finding {
-                    name: name.to_owned(),
+                Some(SettingFinding {
+                    setting_name: name.to_owned(),
                     source,
-                    problem: Problem::Unknown {
+                    problem: SettingProblem::Unknown {
                         nearest: Some(nearest.to_owned()),
                     },
                     is_fatal: false,
@@ -386,7 +396,7 @@ impl Sources {
     ///
     /// A shell passes its variables to everything that it starts, so only a security setting in the
     /// service's own env file is fatal.
-    pub fn strays(&self, is_used: impl Fn(&str) -> bool) -> Vec<Finding> {
+    pub fn other_role_findings(&self, is_used: impl Fn(&str) -> bool) -> Vec<SettingFinding> {
         let findings = self
             .variable_sources()
             .into_iter()
@@ -394,16 +404,18 @@ impl Sources {
                 let mut roles = self.catalogue.roles(name);
                 roles.retain(|role| Role::SERVICES.contains(role));
 
-                let is_security = self.catalogue.is::<Security>(name);
-                let is_from_env_file = source != Source::Variable;
+                let is_security = self.catalogue.has_mark::<SecurityMark>(name);
+                let is_from_env_file = source != SettingSource::Variable;
                 let is_fatal = is_security && is_from_env_file;
                 let is_worth_reporting = is_security || is_from_env_file;
 
-                (is_worth_reporting && !roles.is_empty() && !is_used(name)).then(|| Finding {
-                    name: name.to_owned(),
-                    source,
-                    problem: Problem::OtherRole { roles },
-                    is_fatal,
+                (is_worth_reporting && !roles.is_empty() && !is_used(name)).then(|| {
+                    SettingFinding {
+                        setting_name: name.to_owned(),
+                        source,
+                        problem: SettingProblem::OtherRole { roles },
+                        is_fatal,
+                    }
                 })
             });
         findings.collect()
@@ -411,9 +423,9 @@ impl Sources {
 }
 
 /// Returns the problem of a name that no setting has.
-pub(crate) fn unknown(catalogue: &Catalogue, name: &str) -> Problem {
+pub(crate) fn unknown(catalogue: &SettingsCatalogue, name: &str) -> SettingProblem {
     let nearest = catalogue
         .nearest(name, MIN_SUGGESTION_SIMILARITY)
         .map(str::to_owned);
-    Problem::Unknown { nearest }
+    SettingProblem::Unknown { nearest }
 }

@@ -22,7 +22,7 @@ const UNNAMED_TEXT: &str = "unknown";
 /// path is empty if the caller is no client.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClientPath {
-    len: u8,
+    hop_count: u8,
     /// Unused entries are all [`UNNAMED`], so that equal paths compare as equal.
     hops: [IpAddr; MAX_HOPS],
 }
@@ -61,7 +61,7 @@ impl ClientPath {
 
     /// Returns the addresses, the nearest one first. Only the nearest address is proven.
     pub fn hops(&self) -> &[IpAddr] {
-        &self.hops[..usize::from(self.len)]
+        &self.hops[..usize::from(self.hop_count)]
     }
 
     /// Returns the address of the connection. The other hops are unproven, so they must not be
@@ -71,7 +71,7 @@ impl ClientPath {
     }
 
     /// Returns this path, unless it is empty.
-    pub fn known(self) -> Option<Self> {
+    pub fn non_empty(self) -> Option<Self> {
         self.address().map(|_| self)
     }
 
@@ -103,9 +103,9 @@ impl ClientPath {
     }
 
     fn followed_by(mut self, hop: IpAddr) -> Self {
-        if let Some(unused) = self.hops.get_mut(usize::from(self.len)) {
+        if let Some(unused) = self.hops.get_mut(usize::from(self.hop_count)) {
             *unused = hop;
-            self.len += 1;
+            self.hop_count += 1;
         }
         self
     }
@@ -126,7 +126,7 @@ fn parse_hop(entry: &[u8]) -> Option<IpAddr> {
 impl Default for ClientPath {
     fn default() -> Self {
         Self {
-            len: 0,
+            hop_count: 0,
             hops: [UNNAMED; MAX_HOPS],
         }
     }

@@ -9,15 +9,15 @@ use crate::ClientPath;
 /// A path has an entry only while it holds something. So the owner's bound on what is held also
 /// bounds the memory, however many addresses a sender invents.
 #[derive(Debug, Default)]
-pub struct Tally {
-    held: BTreeMap<ClientPath, usize>,
+pub struct ClientUsageTally {
+    usage_by_path: BTreeMap<ClientPath, usize>,
     connection_address_count: usize,
 }
 
-impl Tally {
+impl ClientUsageTally {
     /// Returns what a client holds, together with all clients behind it.
     pub fn held_through(&self, path: ClientPath) -> usize {
-        self.held.get(&path).copied().unwrap_or(0)
+        self.usage_by_path.get(&path).copied().unwrap_or(0)
     }
 
     /// Returns how many directly connected addresses hold something.
@@ -35,14 +35,14 @@ impl Tally {
             self.connection_address_count += 1;
         }
         for path in client.prefixes() {
-            *self.held.entry(path).or_default() += count;
+            *self.usage_by_path.entry(path).or_default() += count;
         }
     }
 
     /// Takes back `count` of what was added for a client.
     pub fn remove(&mut self, client: ClientPath, count: usize) {
         for path in client.prefixes() {
-            let Entry::Occupied(mut held) = self.held.entry(path) else {
+            let Entry::Occupied(mut held) = self.usage_by_path.entry(path) else {
                 return;
             };
 

@@ -608,7 +608,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_marker_or_chain_7777_makes_a_development_chain() {
+    fn only_the_development_mode_flag_or_chain_id_7777_makes_a_development_chain() {
         for (chain_id, axolotl, expected) in [
             (31_337, json!({ "developmentMode": true }), true),
             (31_337, json!({ "development": true }), false),
@@ -622,7 +622,8 @@ mod tests {
     }
 
     #[test]
-    fn a_marked_template_funds_the_tools_and_matches_its_chain_and_that_of_release_0_6() {
+    fn a_development_mode_template_funds_tool_deployers_and_matches_chains_made_with_or_without_it()
+    {
         let own_sender = "3FAB184622Dc19b6109349B94811493BF2a45362";
         let alloc = json!({ own_sender: { "balance": "0x5" } });
         let mut own = json!({ "config": chain_config(31_337), "alloc": alloc, "axolotl": {} });

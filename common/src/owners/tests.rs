@@ -122,7 +122,7 @@ fn judged(old: &EpochRecord, record: &EpochRecord, owners: &[u8]) -> Result<(), 
 }
 
 #[test]
-fn a_seat_passes_only_to_the_node_and_volume_that_its_owner_endorsed() {
+fn a_validator_is_replaced_only_by_a_node_and_data_volume_that_its_owner_endorsed() {
     let (old, all) = (genesis(), [1, 2, 3, 4]);
     let mut record = next(&old);
     let refused = Err(OwnerFault::NotEndorsed {
@@ -259,7 +259,7 @@ fn a_record_that_forges_duplicates_or_drops_an_owners_revocation_of_a_node_is_re
 }
 
 #[test]
-fn a_running_chain_gets_owners_by_a_planned_record_and_never_loses_them() {
+fn a_chain_gains_owners_only_by_an_approved_regular_epoch_change_and_never_loses_them() {
     let old = unowned();
     let mut record = next(&old);
     record.ownership = genesis().ownership;

@@ -189,7 +189,7 @@ fn the_encoding_of_a_change_is_pinned() {
 }
 
 #[test]
-fn setting_the_fee_multiple_needs_record_version_2_but_setting_the_floor_does_not() {
+fn setting_the_max_base_fee_multiple_needs_record_version_2_but_the_minimum_base_fee_does_not() {
     let change = set(
         json!({ "base_fee_floor": 5, "max_base_fee_multiple": 1 }),
         None,
@@ -335,7 +335,7 @@ fn enabling_short_signatures_needs_record_version_4_and_cannot_be_scheduled() {
 }
 
 #[test]
-fn the_oldest_release_needs_record_version_5_only_rises_and_cannot_be_scheduled() {
+fn the_minimum_software_release_needs_record_version_5_can_only_rise_and_cannot_be_scheduled() {
     let raise = set(json!({ "oldest_release": "0.7" }), None);
     let bytes = borsh::to_vec(&raise).unwrap();
     assert_eq!(bytes, [&[7][..], &[0; 14], &[7]].concat());
@@ -363,7 +363,7 @@ fn the_oldest_release_needs_record_version_5_only_rises_and_cannot_be_scheduled(
 }
 
 #[test]
-fn short_signatures_require_release_0_6_and_enable_no_motions() {
+fn short_signatures_require_release_0_6_and_do_not_enable_governance_motions() {
     let change = set(json!({ "short_signatures": true }), None);
     let params = carry(&ParamsSchedule::default(), &change, 5)
         .unwrap()

@@ -1,7 +1,7 @@
 //! Determines from the survivors' statements at which block a recovery continues the chain.
 //!
 //! The *head* is the highest final block in the statements. The *governing* epoch is the one that
-//! votes on the height above the head. It has `n` validators and a quorum of `q`.
+//! votes on the height above the head. It has `validator_count` validators and a quorum of `q`.
 //!
 //! If `s` survivors have durably sealed the governing epoch, and `s + q > n`, then one of them has
 //! locked any block that this epoch can ever finalise at that height (Howard, Malkhi, Spiegelman,

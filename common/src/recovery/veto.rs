@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_refuses_to_seal_while_the_chain_may_be_alive() {
+    fn a_validator_refuses_to_stop_voting_for_a_recovery_while_the_chain_may_be_alive() {
         let dead = SealVetoInputs {
             uptime: Duration::from_secs(60),
             since_last_decision: Some(Duration::from_secs(15)),

@@ -3,7 +3,7 @@ use std::time::Duration;
 use super::*;
 
 #[test]
-fn every_saved_form_reads_as_the_clean_one() {
+fn text_reads_the_same_in_utf_8_or_utf_16_with_any_line_ending_or_byte_order_mark() {
     let clean = "b = 2\ntên = 1\n";
     let windows = format!("\u{feff}{}", clean.replace('\n', "\r\n"));
     let units = || windows.encode_utf16();
@@ -24,7 +24,7 @@ fn every_saved_form_reads_as_the_clean_one() {
 }
 
 #[test]
-fn a_password_without_a_mark_keeps_its_bytes() {
+fn a_password_without_a_byte_order_mark_is_read_unchanged() {
     let password = "a\0b\0";
     let read = io::read_to_string(decoded_by_mark(password.as_bytes()));
     assert_eq!(read.unwrap(), password);
@@ -46,7 +46,7 @@ fn other_encodings_and_large_files_are_refused() {
 }
 
 #[test]
-fn values_may_be_typed_in_any_case() {
+fn duration_units_and_hex_prefixes_may_be_upper_case_and_malformed_values_are_refused() {
     assert_eq!(value::duration("250MS"), Ok(Duration::from_millis(250)));
     assert_eq!(value::duration(" 2H\r"), Ok(Duration::from_secs(7_200)));
     assert!(value::duration("1M").unwrap() > Duration::from_secs(86_400));

@@ -12,15 +12,15 @@ use axolotl_jsonrpc::{
     deadline::CallDeadline,
     envelope::present,
     error::RpcError,
-    params::{BoundedVec, Count},
+    params::{BoundedVec, FeeHistoryBlockCount},
 };
-use axolotl_service::http_server::Connections;
+use axolotl_service::http_server::ConnectionTable;
 use bytes::Bytes;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::value::RawValue;
 
 use crate::{
-    call::Call,
+    call::ClientCall,
     reply::{Refused, Reply},
 };
 
@@ -35,25 +35,29 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Limits on answers with old data.
 #[derive(Clone)]
-pub(super) struct Limits {
-    pub(super) memory: Arc<AnswerBudget>,
+pub(super) struct HistoryAnswerLimits {
+    pub(super) answer_budget: Arc<AnswerBudget>,
     pub(super) max_bytes: usize,
     pub(super) max_logs: usize,
 }
 
-impl Limits {
-    pub(super) fn new(max_bytes: usize, max_logs: usize, connections: Arc<Connections>) -> Self {
+impl HistoryAnswerLimits {
+    pub(super) fn new(
+        max_bytes: usize,
+        max_logs: usize,
+        connections: Arc<ConnectionTable>,
+    ) -> Self {
         Self {
-            memory: AnswerBudget::new(2 * max_bytes + OTHER_ANSWERS_BYTES, connections),
+            answer_budget: AnswerBudget::new(2 * max_bytes + OTHER_ANSWERS_BYTES, connections),
             max_bytes,
             max_logs,
         }
     }
 
     /// Starts the answer to a call, by writing everything that precedes the result.
-    pub(super) fn begin(&self, call: &Call) -> Result<AnswerBuffer, RpcError> {
+    pub(super) fn begin(&self, call: &ClientCall) -> Result<AnswerBuffer, RpcError> {
         let deadline = CallDeadline::at(Instant::now() + ANSWER_TIMEOUT);
-        let mut out = AnswerBuffer::result(&self.memory, self.max_bytes, deadline);
+        let mut out = AnswerBuffer::result(&self.answer_budget, self.max_bytes, deadline);
         let id = call.id.as_deref().unwrap_or("null");
         out.push(format!(r#"{{"jsonrpc":"2.0","id":{id},"result":"#).as_bytes())?;
         Ok(out)
@@ -81,7 +85,7 @@ struct ResponseMembers<'a> {
 #[serde(rename_all = "camelCase")]
 struct ItemInBlock {
     /// Hexadecimal in logs, a JSON number in traces.
-    block_number: Count,
+    block_number: FeeHistoryBlockCount,
 }
 
 impl RawResult {

@@ -10,7 +10,7 @@ use alloy_primitives::{B256, U64};
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::json;
 
-use super::old_node::Session;
+use super::old_node::OldNodeSession;
 use crate::warnings::HistoryFault;
 
 /// If the block that the bisection finds has no transaction, the search reads this many consecutive
@@ -29,44 +29,45 @@ struct Block {
 
 /// A transaction of the old chain.
 #[derive(Clone, Copy)]
-struct EarlyTransaction {
+struct OldChainTransaction {
     height: u64,
     hash: B256,
 }
 
 #[derive(Clone, Copy, Default)]
-enum SearchState {
+enum OldTransactionSearch {
     #[default]
     Due,
     FailedAt(Instant),
-    Done(Option<EarlyTransaction>),
+    Done(Option<OldChainTransaction>),
 }
 
 /// The check of the old node's transaction index, and its last verdict.
 #[derive(Default)]
-pub(super) struct IndexCheck {
-    search: SearchState,
+pub(super) struct TransactionIndexCheck {
+    search: OldTransactionSearch,
     /// The height of a block whose transaction the node does not find.
     pub(super) unindexed_height: Option<u64>,
 }
 
-impl IndexCheck {
+impl TransactionIndexCheck {
     /// Searches for an early transaction if that is due, and asks the old node for its receipt. A
     /// fault leaves the verdict unchanged, because the monitor's probe reports faults.
-    pub(super) async fn advance(&mut self, old: &Session<'_>) {
+    pub(super) async fn advance(&mut self, old: &OldNodeSession<'_>) {
         let is_due = match self.search {
-            SearchState::Due => true,
-            SearchState::FailedAt(failed_at) => failed_at.elapsed() >= SEARCH_INTERVAL,
-            SearchState::Done(_) => false,
+            OldTransactionSearch::Due => true,
+            OldTransactionSearch::FailedAt(failed_at) => failed_at.elapsed() >= SEARCH_INTERVAL,
+            OldTransactionSearch::Done(_) => false,
         };
         if is_due {
             self.search = match find_early_transaction(old).await {
-                Ok(found) => SearchState::Done(found),
-                Err(_) => SearchState::FailedAt(Instant::now()),
+                Ok(found) => OldTransactionSearch::Done(found),
+                Err(_) => OldTransactionSearch::FailedAt(Instant::now()),
             };
         }
 
-        let SearchState::Done(Some(EarlyTransaction { height, hash })) = self.search else {
+        let OldTransactionSearch::Done(Some(OldChainTransaction { height, hash })) = self.search
+        else {
             return;
         };
         let receipt: Result<Option<IgnoredAny>, _> =
@@ -86,7 +87,7 @@ fn unless_refused<T>(answer: Result<Option<T>, HistoryFault>) -> Result<Option<T
     }
 }
 
-async fn block(old: &Session<'_>, height: u64) -> Result<Block, HistoryFault> {
+async fn block(old: &OldNodeSession<'_>, height: u64) -> Result<Block, HistoryFault> {
     let block: Result<Option<Block>, _> = old
         .ask("eth_getBlockByNumber", &json!([U64::from(height), false]))
         .await;
@@ -94,9 +95,9 @@ async fn block(old: &Session<'_>, height: u64) -> Result<Block, HistoryFault> {
 }
 
 async fn find_early_transaction(
-    old: &Session<'_>,
-) -> Result<Option<EarlyTransaction>, HistoryFault> {
-    let last = old.last_height;
+    old: &OldNodeSession<'_>,
+) -> Result<Option<OldChainTransaction>, HistoryFault> {
+    let last = old.old_chain_last_height;
 
     // Bisect for the first block that changes the state root. Without block rewards, that block has
     // the first transaction.
@@ -123,7 +124,7 @@ async fn find_early_transaction(
 
     for height in heights {
         if let Some(&hash) = block(old, height).await?.transactions.first() {
-            return Ok(Some(EarlyTransaction { height, hash }));
+            return Ok(Some(OldChainTransaction { height, hash }));
         }
     }
     Ok(None)

@@ -13,11 +13,11 @@ use futures::{StreamExt, stream::FuturesUnordered};
 use serde_json::json;
 use tokio::time::sleep;
 
-use super::plan::Key;
+use super::plan::LookupHash;
 use crate::{
     call::request,
     nodes::Node,
-    relay::{Relay, Route},
+    relay::{NodeSelection, Relay},
     reply::Reply,
 };
 
@@ -27,10 +27,10 @@ const FAN_OUT_DELAY: Duration = Duration::from_millis(20);
 
 /// Returns the calls that look up a hash, each with its method. Made in this order, they also find
 /// a transaction that is dropped between the two calls.
-fn lookups(key: Key) -> Vec<(&'static str, Bytes)> {
+fn lookups(key: LookupHash) -> Vec<(&'static str, Bytes)> {
     let (methods, hash): (&[&'static str], _) = match key {
-        Key::Block(hash) => (&["eth_getHeaderByHash"], hash),
-        Key::Transaction(hash) => (&["eth_getTransactionByHash", "txpool_dropped"], hash),
+        LookupHash::Block(hash) => (&["eth_getHeaderByHash"], hash),
+        LookupHash::Transaction(hash) => (&["eth_getTransactionByHash", "txpool_dropped"], hash),
     };
     methods
         .iter()
@@ -47,15 +47,21 @@ async fn is_found(reply: Reply) -> bool {
 }
 
 /// Returns whether this gateway or one node knows a hash that `tried_method` has not found.
-pub(super) async fn is_known(relay: &Relay, key: Key, tried_method: &str, seen: &HeadMark) -> bool {
-    if let Key::Transaction(hash) = key
+pub(super) async fn is_known(
+    relay: &Relay,
+    key: LookupHash,
+    tried_method: &str,
+    seen: &HeadMark,
+) -> bool {
+    if let LookupHash::Transaction(hash) = key
         && relay.sent().sent_at(Instant::now(), &hash).is_some()
     {
         return true;
     }
 
     for (method, lookup) in lookups(key) {
-        if method != tried_method && is_found(relay.relay(&lookup, &Route::Pool, seen).await).await
+        if method != tried_method
+            && is_found(relay.relay(&lookup, &NodeSelection::Pool, seen).await).await
         {
             return true;
         }
@@ -65,9 +71,9 @@ pub(super) async fn is_known(relay: &Relay, key: Key, tried_method: &str, seen: 
 
 /// Returns whether any node's pool holds or has dropped a transaction. All nodes are asked, because
 /// a transaction that came through another gateway may not have spread yet.
-pub(super) async fn is_in_any_pool(relay: &Relay, key: Key, seen: &HeadMark) -> bool {
+pub(super) async fn is_in_any_pool(relay: &Relay, key: LookupHash, seen: &HeadMark) -> bool {
     // A follower has only the pool of its upstream, which `is_known` has asked.
-    if matches!(key, Key::Block(_)) || relay.local.is_some() {
+    if matches!(key, LookupHash::Block(_)) || relay.local_node.is_some() {
         return false;
     }
 
@@ -79,7 +85,7 @@ pub(super) async fn is_in_any_pool(relay: &Relay, key: Key, seen: &HeadMark) -> 
     answers.any(ready).await
 }
 
-async fn is_known_at(relay: &Relay, node: Arc<Node>, key: Key, seen: &HeadMark) -> bool {
+async fn is_known_at(relay: &Relay, node: Arc<Node>, key: LookupHash, seen: &HeadMark) -> bool {
     for (_, lookup) in lookups(key) {
         if let Ok(reply) = relay.call(&node, &lookup, seen).await
             && is_found(reply).await

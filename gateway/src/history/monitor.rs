@@ -13,10 +13,10 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{History, index::IndexCheck, old_node::Session};
+use super::{OldChainHistory, index::TransactionIndexCheck, old_node::OldNodeSession};
 use crate::{
     relay::Relay,
-    warnings::{HistoryFault, Warning},
+    warnings::{GatewayWarning, HistoryFault},
 };
 
 /// Pause between two checks while the node fails, or has blocks that are not searched yet.
@@ -28,13 +28,16 @@ const BLOCKS_PER_CHECK: u64 = 1_000;
 
 /// Starts the monitor, and returns the receiver of its warnings. Dropping the receiver ends the
 /// task.
-pub(crate) fn spawn(history: Arc<History>, relay: Relay) -> watch::Receiver<Vec<Warning>> {
+pub(crate) fn spawn(
+    history: Arc<OldChainHistory>,
+    relay: Relay,
+) -> watch::Receiver<Vec<GatewayWarning>> {
     let (warnings, receiver) = watch::channel(Vec::new());
-    let mut monitor = Monitor {
+    let mut monitor = OldChainMonitor {
         history,
         relay,
-        scan: FreezeScan::default(),
-        index: IndexCheck::default(),
+        post_import_scan: PostImportTransactionScan::default(),
+        index_check: TransactionIndexCheck::default(),
     };
 
     tokio::spawn(async move {
@@ -61,27 +64,27 @@ pub(crate) fn spawn(history: Arc<History>, relay: Relay) -> watch::Receiver<Vec<
     receiver
 }
 
-struct Monitor {
-    history: Arc<History>,
+struct OldChainMonitor {
+    history: Arc<OldChainHistory>,
     relay: Relay,
-    scan: FreezeScan,
-    index: IndexCheck,
+    post_import_scan: PostImportTransactionScan,
+    index_check: TransactionIndexCheck,
 }
 
-impl Monitor {
+impl OldChainMonitor {
     /// Returns whether the check that gave these warnings found the old node working, and has left
     /// no blocks to scan.
-    fn is_check_complete(&self, warnings: &[Warning]) -> bool {
+    fn is_check_complete(&self, warnings: &[GatewayWarning]) -> bool {
         let has_failed = warnings
             .iter()
-            .any(|warning| matches!(warning, Warning::History(_)));
-        self.relay.client.origin().is_some() && !has_failed && !self.scan.is_behind
+            .any(|warning| matches!(warning, GatewayWarning::History(_)));
+        self.relay.client.origin().is_some() && !has_failed && !self.post_import_scan.is_behind
     }
 
-    async fn check(&mut self) -> Vec<Warning> {
+    async fn check(&mut self) -> Vec<GatewayWarning> {
         match self.relay.client.origin() {
             None => return Vec::new(),
-            Some(origin) if origin.is_zero() => return vec![Warning::HistoryUnused],
+            Some(origin) if origin.is_zero() => return vec![GatewayWarning::HistoryUnused],
             Some(_) => {}
         }
 
@@ -91,12 +94,12 @@ impl Monitor {
             Ok(old) => {
                 if !was_up {
                     tracing::info!(
-                        last_block = old.last_height,
+                        last_block = old.old_chain_last_height,
                         "serving old history from HISTORY_URL"
                     );
                 }
-                self.index.advance(&old).await;
-                self.scan
+                self.index_check.advance(&old).await;
+                self.post_import_scan
                     .advance(&old, self.relay.client.chain_id())
                     .await
                     .err()
@@ -105,37 +108,45 @@ impl Monitor {
         };
 
         let not_frozen = self
-            .scan
+            .post_import_scan
             .first_non_empty_height
-            .map(Warning::HistoryNotFrozen);
+            .map(GatewayWarning::HistoryNotFrozen);
         fault
-            .map(Warning::History)
+            .map(GatewayWarning::History)
             .into_iter()
             .chain(not_frozen)
-            .chain(self.index.unindexed_height.map(Warning::HistoryNotIndexed))
+            .chain(
+                self.index_check
+                    .unindexed_height
+                    .map(GatewayWarning::HistoryNotIndexed),
+            )
             .collect()
     }
 }
 
 /// The search for transactions that the old chain accepted after the import.
 #[derive(Default)]
-struct FreezeScan {
+struct PostImportTransactionScan {
     /// The blocks after the import are empty up to this height.
-    empty_up_to: u64,
+    empty_up_to_height: u64,
     /// The first block after the import that has a transaction.
     first_non_empty_height: Option<u64>,
     /// Whether the last check has left blocks to search.
     is_behind: bool,
 }
 
-impl FreezeScan {
-    async fn advance(&mut self, old: &Session<'_>, chain_id: u64) -> Result<(), HistoryFault> {
+impl PostImportTransactionScan {
+    async fn advance(
+        &mut self,
+        old: &OldNodeSession<'_>,
+        chain_id: u64,
+    ) -> Result<(), HistoryFault> {
         let head: u64 = old.ask::<U64>("eth_blockNumber", &json!([])).await?.to();
 
         // There is nothing to scan if the old node has no later blocks, or if they are this
         // chain's. The same holds in a rehearsal, which has another chain ID and leaves the old
         // chain in use.
-        if head <= old.last_height
+        if head <= old.old_chain_last_height
             || old.ask::<U64>("eth_chainId", &json!([])).await? != U64::from(chain_id)
             || old.serves_this_chain().await?
         {
@@ -144,8 +155,12 @@ impl FreezeScan {
         }
 
         // Resume no higher than the old node's head, because the node may have been rolled back.
-        self.empty_up_to = self.empty_up_to.min(head).max(old.last_height);
-        let blocks = self.empty_up_to + 1..=head.min(self.empty_up_to + BLOCKS_PER_CHECK);
+        self.empty_up_to_height = self
+            .empty_up_to_height
+            .min(head)
+            .max(old.old_chain_last_height);
+        let blocks =
+            self.empty_up_to_height + 1..=head.min(self.empty_up_to_height + BLOCKS_PER_CHECK);
         for height in blocks {
             let block = json!([U64::from(height)]);
             let count: Option<U64> = old
@@ -156,11 +171,11 @@ impl FreezeScan {
                 self.is_behind = false;
                 return Ok(());
             }
-            self.empty_up_to = height;
+            self.empty_up_to_height = height;
         }
 
         self.first_non_empty_height = None;
-        self.is_behind = self.empty_up_to < head;
+        self.is_behind = self.empty_up_to_height < head;
         Ok(())
     }
 }

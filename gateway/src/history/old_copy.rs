@@ -15,14 +15,14 @@ use std::{
 
 use alloy_primitives::B256;
 use axolotl_jsonrpc::{answers::AnswerBuffer, deadline::CallDeadline, source::EventError};
-use axolotl_old_chain::{ChainCopy, CopyError};
+use axolotl_old_chain::{ChainCopy, ChainCopyError};
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::task::spawn_blocking;
 
-use self::methods::Failure;
+use self::methods::CopyCallError;
 use super::{
-    answer::{Limits, RawResult},
+    answer::{HistoryAnswerLimits, RawResult},
     old_node::CALL_TIMEOUT,
 };
 use crate::{
@@ -31,12 +31,12 @@ use crate::{
 };
 
 /// A directory with a copy. It may be missing or incomplete at first, and be repaired later.
-pub(super) struct OldCopy {
+pub(super) struct OldChainCopy {
     directory: PathBuf,
     /// The open copy. Each inspection reopens it, and leaves `None` if that fails.
-    opened: Mutex<Option<Arc<ChainCopy>>>,
+    open_copy: Mutex<Option<Arc<ChainCopy>>>,
     /// The files that calls have found corrupt, each with its version at that time.
-    damaged: Mutex<Vec<(PathBuf, FileVersion)>>,
+    damaged_files: Mutex<Vec<(PathBuf, FileVersion)>>,
 }
 
 /// The inode of a file and its ctime (seconds, nanoseconds). Any repair changes one of them.
@@ -47,12 +47,12 @@ fn version_of(path: &Path) -> FileVersion {
     Some((metadata.ino(), metadata.ctime(), metadata.ctime_nsec()))
 }
 
-impl OldCopy {
+impl OldChainCopy {
     pub(super) fn new(directory: PathBuf) -> Arc<Self> {
         Arc::new(Self {
             directory,
-            opened: Mutex::default(),
-            damaged: Mutex::default(),
+            open_copy: Mutex::default(),
+            damaged_files: Mutex::default(),
         })
     }
 
@@ -61,13 +61,13 @@ impl OldCopy {
     /// unknown until a client or `axolotl genesis verify` finds it.
     pub(super) async fn inspect(self: &Arc<Self>) -> Result<(), HistoryFault> {
         self.blocking(|this| {
-            this.opened.lock().take();
+            this.open_copy.lock().take();
             this.open()?.check_files()?;
 
-            let mut damaged = this.damaged.lock();
+            let mut damaged = this.damaged_files.lock();
             damaged.retain(|(path, version)| version.is_some() && *version == version_of(path));
             match damaged.first() {
-                Some((path, _)) => Err(CopyError::Damaged(path.clone())),
+                Some((path, _)) => Err(ChainCopyError::Damaged(path.clone())),
                 None => Ok(()),
             }
         })
@@ -85,20 +85,21 @@ impl OldCopy {
         self: &Arc<Self>,
         method: &str,
         params: &Value,
-        limits: &Limits,
+        limits: &HistoryAnswerLimits,
     ) -> Result<Result<RawResult, Refused>, HistoryFault> {
         // A search must not go on after its client has gone.
         let deadline = CallDeadline::at(Instant::now() + CALL_TIMEOUT);
         let _abandon = deadline.abandon_on_drop();
-        let mut out = AnswerBuffer::result(&limits.memory, limits.max_bytes, deadline.clone());
+        let mut out =
+            AnswerBuffer::result(&limits.answer_budget, limits.max_bytes, deadline.clone());
 
         let method = method.to_owned();
         let params = params.clone();
         let written = self.blocking(move |this| {
             match methods::answer(&*this.open()?, &method, &params, &deadline, &mut out) {
                 Ok(()) => Ok(Ok(out)),
-                Err(Failure::Call(error)) => Ok(Err(error)),
-                Err(Failure::Copy(error)) => Err(error),
+                Err(CopyCallError::Call(error)) => Ok(Err(error)),
+                Err(CopyCallError::Copy(error)) => Err(error),
             }
         });
         let result = match written.await? {
@@ -106,27 +107,30 @@ impl OldCopy {
             Err(error) => return Ok(Err(error.into())),
         };
 
-        match result.read_to_end(&limits.memory, limits.max_bytes).await {
+        match result
+            .read_to_end(&limits.answer_budget, limits.max_bytes)
+            .await
+        {
             Ok(json) => Ok(Ok(RawResult::of_json(json))),
             Err(EventError::Refused(limit)) => Ok(Err(limit.into())),
             Err(EventError::Unavailable) => Err(HistoryFault::Unreadable),
         }
     }
 
-    fn open(&self) -> Result<Arc<ChainCopy>, CopyError> {
-        if let Some(copy) = &*self.opened.lock() {
+    fn open(&self) -> Result<Arc<ChainCopy>, ChainCopyError> {
+        if let Some(copy) = &*self.open_copy.lock() {
             return Ok(Arc::clone(copy));
         }
 
         let copy = Arc::new(ChainCopy::open(&self.directory)?);
-        *self.opened.lock() = Some(Arc::clone(&copy));
+        *self.open_copy.lock() = Some(Arc::clone(&copy));
         Ok(copy)
     }
 
     /// Reads from the disk on a blocking thread, and records any file that is found corrupt.
     async fn blocking<T: Send + 'static>(
         self: &Arc<Self>,
-        read: impl FnOnce(&Self) -> Result<T, CopyError> + Send + 'static,
+        read: impl FnOnce(&Self) -> Result<T, ChainCopyError> + Send + 'static,
     ) -> Result<T, HistoryFault> {
         let this = Arc::clone(self);
         let task =
@@ -138,12 +142,12 @@ impl OldCopy {
         })
     }
 
-    fn record_damage(&self, error: &CopyError) {
-        let CopyError::Damaged(path) = error else {
+    fn record_damage(&self, error: &ChainCopyError) {
+        let ChainCopyError::Damaged(path) = error else {
             return;
         };
         let version = version_of(path);
-        let mut damaged = self.damaged.lock();
+        let mut damaged = self.damaged_files.lock();
         damaged.retain(|(other, _)| other != path);
         damaged.push((path.clone(), version));
     }

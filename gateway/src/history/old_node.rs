@@ -12,9 +12,9 @@ use std::{
 use alloy_primitives::{B256, U64};
 use axolotl_jsonrpc::source::EventError;
 use axolotl_service::{
-    http_client::{self, Trust},
-    outbound::{Outbound, Route},
-    url_secrets::Secrets,
+    http_client::{self, TlsTrust},
+    outbound::{OutboundRoute, ProxySettings},
+    url_secrets::UrlSecrets,
 };
 use parking_lot::Mutex;
 use reqwest::{
@@ -30,9 +30,9 @@ use tokio::{
 };
 
 use super::{
-    answer::{Limits, MAX_ERROR_BYTES, RawResult},
-    old_copy::OldCopy,
-    plan::Key,
+    answer::{HistoryAnswerLimits, MAX_ERROR_BYTES, RawResult},
+    old_copy::OldChainCopy,
+    plan::LookupHash,
 };
 use crate::{
     call::request,
@@ -74,42 +74,42 @@ pub struct OldEndpoint {
     /// The credentials, unless they are in the URL.
     pub authorization: Option<HeaderValue>,
     /// What is hidden when an answer of the server is quoted.
-    pub secrets: Secrets,
+    pub secrets_to_redact: UrlSecrets,
     /// Whether `http` reaches the server through a proxy.
-    pub route: Arc<Route>,
+    pub proxy_route: Arc<OutboundRoute>,
 }
 
 /// Returns the servers that may have the old chain's blocks now, the preferred one first.
 pub type OldEndpoints = Arc<dyn Fn() -> Vec<OldEndpoint> + Send + Sync>;
 
 /// Where the old chain's blocks may be.
-pub(super) enum Sources {
+pub(super) enum OldChainSources {
     Servers(OldEndpoints),
-    Copy(Arc<OldCopy>),
+    Copy(Arc<OldChainCopy>),
 }
 
-/// The one of the [`Sources`] that a session asks.
-enum Source<'a> {
+/// The one of the [`OldChainSources`] that a session asks.
+enum OldChainSource<'a> {
     Server(OldEndpoint),
-    Copy(&'a Arc<OldCopy>),
+    Copy(&'a Arc<OldChainCopy>),
 }
 
 /// This chain's genesis block.
 #[derive(Clone, Copy)]
-struct Genesis {
+struct GenesisBlockLink {
     hash: Option<B256>,
     parent: BlockId,
 }
 
 /// The node or the copy at `HISTORY_URL`, or the upstreams of a follower.
 pub(super) struct OldNode {
-    sources: Sources,
-    limits: Limits,
-    genesis: OnceCell<Genesis>,
+    sources: OldChainSources,
+    limits: HistoryAnswerLimits,
+    genesis: OnceCell<GenesisBlockLink>,
     /// The URL of the last server that was verified to have the genesis block's parent, and when.
-    last_check: Mutex<Option<(String, Instant)>>,
-    /// How long `last_check` stays valid.
-    check_ttl: Duration,
+    last_verified_url: Mutex<Option<(String, Instant)>>,
+    /// How long `last_verified_url` stays valid.
+    verification_ttl: Duration,
     call_permits: Semaphore,
     /// Whether the last probe timed out. Calls then fail at once.
     is_hung: AtomicBool,
@@ -117,11 +117,17 @@ pub(super) struct OldNode {
 
 impl OldEndpoint {
     /// Returns the node at `HISTORY_URL`.
-    pub(super) fn named(url: &Url, outbound: &Outbound, trust: Trust) -> reqwest::Result<Self> {
+    pub(super) fn named(
+        url: &Url,
+        outbound: &ProxySettings,
+        trust: TlsTrust,
+    ) -> reqwest::Result<Self> {
         // Trust the system's CAs too. `CA_FILE` usually holds only this chain's CA, which has not
         // signed the old node's certificate.
         let trust = match trust {
-            Trust::Reloaded(current) => Trust::Reloaded(Arc::new(move || current().with_system())),
+            TlsTrust::Reloaded(current) => {
+                TlsTrust::Reloaded(Arc::new(move || current().with_system()))
+            }
             fixed => fixed.with_system(),
         };
         let http = outbound
@@ -132,8 +138,8 @@ impl OldEndpoint {
         let route = outbound.route(url);
         Ok(Self {
             http,
-            secrets: route.secrets(),
-            route: Arc::new(route),
+            secrets_to_redact: route.secrets(),
+            proxy_route: Arc::new(route),
             url: url.to_string(),
             authorization: None,
         })
@@ -141,13 +147,17 @@ impl OldEndpoint {
 }
 
 impl OldNode {
-    pub(super) fn new(sources: Sources, limits: Limits, check_ttl: Duration) -> Self {
+    pub(super) fn new(
+        sources: OldChainSources,
+        limits: HistoryAnswerLimits,
+        check_ttl: Duration,
+    ) -> Self {
         Self {
             sources,
             limits,
             genesis: OnceCell::new(),
-            last_check: Mutex::default(),
-            check_ttl,
+            last_verified_url: Mutex::default(),
+            verification_ttl: check_ttl,
             call_permits: Semaphore::new(MAX_CALLS),
             is_hung: AtomicBool::new(false),
         }
@@ -155,7 +165,7 @@ impl OldNode {
 
     /// Checks the node, and opens a session for one call of a client. With only a periodic check, a
     /// node that was just wiped or replaced could answer "no logs".
-    pub(super) async fn open(&self, relay: &Relay) -> Result<Session<'_>, HistoryFault> {
+    pub(super) async fn open(&self, relay: &Relay) -> Result<OldNodeSession<'_>, HistoryFault> {
         let permit = timeout(CALL_TIMEOUT, self.call_permits.acquire()).await;
         let permit = permit.ok().and_then(Result::ok).ok_or(HistoryFault::Busy)?;
         if self.is_hung.load(Relaxed) {
@@ -165,8 +175,8 @@ impl OldNode {
     }
 
     /// Checks the node for the monitor, which does not queue behind clients.
-    pub(super) async fn probe(&self, relay: &Relay) -> Result<Session<'_>, HistoryFault> {
-        if let Sources::Copy(copy) = &self.sources {
+    pub(super) async fn probe(&self, relay: &Relay) -> Result<OldNodeSession<'_>, HistoryFault> {
+        if let OldChainSources::Copy(copy) = &self.sources {
             let inspected = timeout(CALL_TIMEOUT, copy.inspect()).await;
             inspected.map_err(|_| HistoryFault::Timeout)??;
         }
@@ -183,26 +193,29 @@ impl OldNode {
         &'a self,
         relay: &Relay,
         permit: Option<SemaphorePermit<'a>>,
-    ) -> Result<Session<'a>, HistoryFault> {
+    ) -> Result<OldNodeSession<'a>, HistoryFault> {
         let read = || async { read_genesis(relay).await.ok_or(HistoryFault::Unchecked) };
         let genesis = *self.genesis.get_or_try_init(read).await?;
         let sources = match &self.sources {
-            Sources::Servers(endpoints) => endpoints().into_iter().map(Source::Server).collect(),
-            Sources::Copy(copy) => vec![Source::Copy(copy)],
+            OldChainSources::Servers(endpoints) => endpoints()
+                .into_iter()
+                .map(OldChainSource::Server)
+                .collect(),
+            OldChainSources::Copy(copy) => vec![OldChainSource::Copy(copy)],
         };
 
         let mut first_fault = None;
         for source in sources {
-            let session = Session {
+            let session = OldNodeSession {
                 node: self,
                 source,
                 genesis,
-                last_height: genesis.parent.number.to(),
+                old_chain_last_height: genesis.parent.number.to(),
                 _permit: None,
             };
             match session.check_last_block().await {
                 Ok(()) => {
-                    return Ok(Session {
+                    return Ok(OldNodeSession {
                         _permit: permit,
                         ..session
                     });
@@ -229,7 +242,7 @@ impl OldNode {
 
         let response = post.body(request("1", method, params)).send().await;
         let response = response.map_err(|error| HistoryFault::Unreachable {
-            cause: endpoint.route.failure(&error.without_url()),
+            cause: endpoint.proxy_route.failure(&error.without_url()),
         })?;
         let status = response.status();
 
@@ -240,8 +253,8 @@ impl OldNode {
             _ => MAX_ERROR_BYTES,
         };
         let unexpected = |body: &[u8]| {
-            let quote = endpoint.secrets.quote(body);
-            match endpoint.route.refusal(status) {
+            let quote = endpoint.secrets_to_redact.quote(body);
+            match endpoint.proxy_route.refusal(status) {
                 Some(why) => HistoryFault::Unreachable {
                     cause: format!("{why} ({quote:?})"),
                 },
@@ -250,7 +263,10 @@ impl OldNode {
         };
 
         let reply = Reply::read(response).await?;
-        let body = match reply.read_to_end(&self.limits.memory, max_bytes).await {
+        let body = match reply
+            .read_to_end(&self.limits.answer_budget, max_bytes)
+            .await
+        {
             Ok(body) => body,
             Err(_) if status != StatusCode::OK => return Err(unexpected(b"")),
             Err(EventError::Refused(limit)) => return Ok(Err(limit.into())),
@@ -262,20 +278,22 @@ impl OldNode {
             // Do not censor this error. Like a revert, it may quote the client's input, and the
             // client could test guesses of a secret by seeing what gets hidden.
             (Some(Err(why)), StatusCode::BAD_REQUEST) => Ok(Err(why)),
-            (Some(Err(why)), _) => Ok(Err(why.censored(|text| endpoint.secrets.hide(text)))),
+            (Some(Err(why)), _) => Ok(Err(
+                why.censored(|text| endpoint.secrets_to_redact.hide(text))
+            )),
             _ => Err(unexpected(&body)),
         }
     }
 }
 
-async fn read_genesis(relay: &Relay) -> Option<Genesis> {
+async fn read_genesis(relay: &Relay) -> Option<GenesisBlockLink> {
     let origin = relay.client.origin()?.height().0;
     let genesis = relay
         .ask("eth_getHeaderByNumber", &json!([U64::from(origin)]))
         .await
         .ok()?;
     let hash_in = |field: &str| genesis[field].as_str()?.parse().ok();
-    Some(Genesis {
+    Some(GenesisBlockLink {
         hash: hash_in("hash"),
         parent: BlockId {
             number: U64::from(origin.checked_sub(1)?),
@@ -285,37 +303,43 @@ async fn read_genesis(relay: &Relay) -> Option<Genesis> {
 }
 
 /// Access to an old node that was just verified to have the block that this chain continues.
-pub(super) struct Session<'a> {
+pub(super) struct OldNodeSession<'a> {
     node: &'a OldNode,
     /// The verified source. No other source is asked in this session.
-    source: Source<'a>,
-    genesis: Genesis,
+    source: OldChainSource<'a>,
+    genesis: GenesisBlockLink,
     /// The height of the old chain's last block, which is the parent of this chain's genesis.
-    pub(super) last_height: u64,
+    pub(super) old_chain_last_height: u64,
     _permit: Option<SemaphorePermit<'a>>,
 }
 
-impl Session<'_> {
+impl OldNodeSession<'_> {
     /// Checks that the source's block at the last height is the one that this chain continues.
     async fn check_last_block(&self) -> Result<(), HistoryFault> {
         let endpoint = match &self.source {
-            Source::Server(endpoint) => endpoint,
-            Source::Copy(copy) => {
-                let found = timeout(LOOKUP_TIMEOUT, copy.hash_at(self.last_height)).await;
+            OldChainSource::Server(endpoint) => endpoint,
+            OldChainSource::Copy(copy) => {
+                let found = timeout(LOOKUP_TIMEOUT, copy.hash_at(self.old_chain_last_height)).await;
                 return self.check_last_hash(found.map_err(|_| HistoryFault::Timeout)??);
             }
         };
 
         let is_recent = |(url, checked_at): &(String, Instant)| {
-            *url == endpoint.url && checked_at.elapsed() < self.node.check_ttl
+            *url == endpoint.url && checked_at.elapsed() < self.node.verification_ttl
         };
-        if self.node.last_check.lock().as_ref().is_some_and(is_recent) {
+        if self
+            .node
+            .last_verified_url
+            .lock()
+            .as_ref()
+            .is_some_and(is_recent)
+        {
             return Ok(());
         }
 
-        let found = self.hash_at(self.last_height).await?;
-        self.check_last_hash(found.ok_or(HistoryFault::Lacks(self.last_height))?)?;
-        *self.node.last_check.lock() = Some((endpoint.url.clone(), Instant::now()));
+        let found = self.hash_at(self.old_chain_last_height).await?;
+        self.check_last_hash(found.ok_or(HistoryFault::Lacks(self.old_chain_last_height))?)?;
+        *self.node.last_verified_url.lock() = Some((endpoint.url.clone(), Instant::now()));
         Ok(())
     }
 
@@ -325,7 +349,7 @@ impl Session<'_> {
             return Ok(());
         }
         Err(HistoryFault::OtherChain {
-            height: self.last_height,
+            height: self.old_chain_last_height,
             found,
             expected,
         })
@@ -343,7 +367,7 @@ impl Session<'_> {
         let Some(genesis_hash) = self.genesis.hash else {
             return Ok(false);
         };
-        Ok(self.hash_at(self.last_height + 1).await? == Some(genesis_hash))
+        Ok(self.hash_at(self.old_chain_last_height + 1).await? == Some(genesis_hash))
     }
 
     async fn send(
@@ -352,8 +376,8 @@ impl Session<'_> {
         params: &Value,
     ) -> Result<Result<RawResult, Refused>, HistoryFault> {
         match &self.source {
-            Source::Server(endpoint) => self.node.post(endpoint, method, params).await,
-            Source::Copy(copy) => copy.call(method, params, &self.node.limits).await,
+            OldChainSource::Server(endpoint) => self.node.post(endpoint, method, params).await,
+            OldChainSource::Copy(copy) => copy.call(method, params, &self.node.limits).await,
         }
     }
 
@@ -381,8 +405,10 @@ impl Session<'_> {
                 method,
                 code,
                 message: match &self.source {
-                    Source::Server(endpoint) => endpoint.secrets.quote(message.as_bytes()),
-                    Source::Copy(_) => message,
+                    OldChainSource::Server(endpoint) => {
+                        endpoint.secrets_to_redact.quote(message.as_bytes())
+                    }
+                    OldChainSource::Copy(_) => message,
                 },
             }),
         }
@@ -391,15 +417,15 @@ impl Session<'_> {
     /// Returns the height of the block or transaction with this hash. Anything that is pending at
     /// the old node, or in a block after the last imported one, never happened on this chain and
     /// gives `None`.
-    pub(super) async fn height_of(&self, key: Key) -> Result<Option<u64>, HistoryFault> {
+    pub(super) async fn height_of(&self, key: LookupHash) -> Result<Option<u64>, HistoryFault> {
         let height = match key {
-            Key::Block(hash) => {
+            LookupHash::Block(hash) => {
                 let block: Option<BlockId> = self
                     .ask("eth_getBlockByHash", &json!([hash, false]))
                     .await?;
                 block.map(|block| block.number)
             }
-            Key::Transaction(hash) => {
+            LookupHash::Transaction(hash) => {
                 let found: Option<Inclusion> =
                     self.ask("eth_getTransactionByHash", &json!([hash])).await?;
                 found.and_then(|found| found.block_number)
@@ -407,6 +433,6 @@ impl Session<'_> {
         };
         Ok(height
             .map(|height| height.to::<u64>())
-            .filter(|height| *height <= self.last_height))
+            .filter(|height| *height <= self.old_chain_last_height))
     }
 }

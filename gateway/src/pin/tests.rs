@@ -3,7 +3,7 @@ use super::*;
 const FIRST_FORMAT: &str = include_str!("gateway.json");
 
 #[test]
-fn the_first_format_opens_and_a_damaged_file_is_refused() {
+fn a_saved_gateway_file_in_the_first_format_loads_and_a_truncated_file_is_refused() {
     let home = tempfile::tempdir().unwrap();
     let file = home.path().join(FILE_NAME);
     assert_eq!(Pin::load(home.path()).unwrap(), None);

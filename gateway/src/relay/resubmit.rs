@@ -67,7 +67,7 @@ pub(super) async fn start(relay: &Relay, failed: &Node, mut backlog: Backlog) {
     attempt(relay, &mut backlog).await;
 
     let relay = relay.clone();
-    let node = failed.place.name.clone();
+    let node = failed.endpoints.name.clone();
     tokio::spawn(async move {
         let deadline = Instant::now() + RETRY_TIMEOUT;
         while !backlog.is_empty() {

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn the_beginning_of_an_answer_shows_a_result_whatever_the_id() {
+fn a_successful_reply_is_recognised_from_its_first_bytes_for_any_request_id() {
     for id in ["7", "-1.5e3", "null", r#""a""#, r#""\",\"result\":""#] {
         let beginning = format!(r#"{{"jsonrpc":"2.0","id":{id},"result":"#);
         assert!(begins_with_result(beginning.as_bytes()), "{id}");
@@ -11,14 +11,14 @@ fn the_beginning_of_an_answer_shows_a_result_whatever_the_id() {
 }
 
 #[test]
-fn an_error_in_another_layout_is_found() {
+fn an_rpc_error_is_recognised_despite_whitespace_and_reordered_fields() {
     let text = r#"{ "error": { "code": 3, "message": "no" }, "id": 1 }"#;
     let reply = Reply::whole(StatusCode::OK, text.into());
     assert_eq!(reply.refusal().unwrap().code, 3);
 }
 
 #[test]
-fn a_null_or_an_error_in_a_batch_is_not_a_result() {
+fn a_batch_reply_with_a_null_or_an_error_does_not_count_as_fully_answered() {
     let pending = r#"{"id":1,"result":{"blockHash":null}}"#;
     let null = r#"{ "result": null, "id": 2 }"#;
     let error = r#"{"id":2,"error":{"code":-32000,"message":"not here"}}"#;

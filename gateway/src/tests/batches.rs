@@ -55,7 +55,7 @@ pub(super) async fn send_at(client: &Client, call: &Value, seen: HeadMark) -> Va
 
 /// Sends each call as another client, all at once.
 pub(super) async fn concurrently(client: &Client, calls: &[Value]) -> Value {
-    let seen = client.gateway.newest(None);
+    let seen = client.gateway.newest_head(None);
     let sends = calls.iter().map(|call| send_at(client, call, seen));
     join_all(sends).await.into()
 }
@@ -67,7 +67,7 @@ async fn in_sequence(client: &Client, count: u64) -> (Vec<B256>, Vec<Value>) {
 }
 
 #[tokio::test]
-async fn each_node_gets_one_request_with_its_senders_in_order() {
+async fn a_batch_is_split_into_at_most_one_request_per_node_and_keeps_its_transaction_order() {
     let nodes = [Node::start(1), Node::start(1), Node::start(1)];
     let client = Client::before(&nodes.each_ref()).await;
     let senders: Vec<_> = (0..40).map(|i| (i % 10, i as u64 / 10)).collect();
@@ -97,7 +97,7 @@ async fn a_read_in_a_batch_sees_the_transactions_before_it() {
 }
 
 #[tokio::test]
-async fn a_duplicate_succeeds_once_whatever_becomes_of_the_batch() {
+async fn a_transaction_repeated_in_a_batch_succeeds_only_once_even_if_the_batch_is_retried() {
     for (loses_answer, refuses_batches) in [(false, false), (true, false), (false, true)] {
         let node = Node::start(1);
         let client = Client::before(&[&node]).await;
@@ -126,7 +126,7 @@ async fn a_replacement_is_sent_only_after_the_answer_to_what_it_replaces() {
 }
 
 #[tokio::test]
-async fn a_refused_batch_turns_no_refusal_into_a_success() {
+async fn a_known_transaction_is_still_refused_when_resent_after_a_node_refuses_its_batch() {
     let node = Node::start(1);
     let client = Client::before(&[&node]).await;
     let (hashes, calls) = transfers(&client, &[(0, 0), (0, 1)]).await;
@@ -137,7 +137,7 @@ async fn a_refused_batch_turns_no_refusal_into_a_success() {
 }
 
 #[tokio::test]
-async fn a_transaction_that_one_node_sets_aside_goes_to_another() {
+async fn a_transaction_that_one_node_declines_to_pool_is_sent_to_another_node() {
     for refusing in 0..2 {
         let nodes = [Node::start(1), Node::start(1)];
         let client = Client::before(&nodes.each_ref()).await;
@@ -145,7 +145,7 @@ async fn a_transaction_that_one_node_sets_aside_goes_to_another() {
         let sender = client.call("eth_accounts", json!([])).await[0].clone();
         let sender = serde_json::from_value(sender).unwrap();
         let first = client.gateway.relay.nodes.for_account(&sender).remove(0);
-        let is_first = |node: &&Node| first.place.urls[0].contains(&node.address.to_string());
+        let is_first = |node: &&Node| first.endpoints.urls[0].contains(&node.address.to_string());
         nodes.iter().find(is_first).unwrap().chain().set_aside = Some(hashes[refusing]);
         assert_eq!(outcomes(&client, &calls).await, json!(hashes));
         let other = nodes.iter().find(|node| !is_first(node)).unwrap();
@@ -188,13 +188,13 @@ async fn sends_that_arrive_during_a_request_share_the_next_one() {
 }
 
 #[tokio::test]
-async fn a_notification_or_an_unknown_head_stays_out_of_a_shared_request() {
+async fn a_notification_or_a_send_requiring_an_unknown_head_is_not_batched_with_other_sends() {
     let node = Node::start(1);
     let client = Client::before(&[&node]).await;
     let (hashes, mut calls) = in_sequence(&client, 5).await;
     client.call("eth_blockNumber", json!([])).await;
     calls[3].as_object_mut().unwrap().remove("id");
-    let ahead = client.gateway.newest(None).of_next_block();
+    let ahead = client.gateway.newest_head(None).of_next_block();
     let (others, too_early) = tokio::join!(
         biased;
         concurrently(&client, &calls[..4]),
@@ -242,7 +242,7 @@ async fn overload_sheds_new_transactions_but_no_resend() {
     let node = Node::start(1);
     let client = Client::before(&[&node]).await;
     let (hashes, calls) = in_sequence(&client, 3).await;
-    let seen = client.gateway.newest(None);
+    let seen = client.gateway.newest_head(None);
     let answer = |calls: &[Value]| {
         client
             .gateway
@@ -274,12 +274,12 @@ async fn overload_sheds_new_transactions_but_no_resend() {
 }
 
 #[tokio::test]
-async fn sends_behind_a_read_are_admitted_when_their_turn_comes() {
+async fn transactions_after_a_read_in_a_batch_are_checked_for_overload_only_after_that_read() {
     let node = Node::start(1);
     let client = Client::before(&[&node]).await;
     let (_, calls) = in_sequence(&client, 1).await;
     let answer = |calls: Value| {
-        let seen = client.gateway.newest(None);
+        let seen = client.gateway.newest_head(None);
         Box::pin(
             client
                 .gateway
@@ -300,7 +300,7 @@ async fn sends_behind_a_read_are_admitted_when_their_turn_comes() {
 }
 
 #[tokio::test]
-async fn a_full_pool_is_asked_again_with_the_clients_address() {
+async fn a_send_refused_by_a_full_pool_is_retried_with_the_clients_ip_to_get_a_reserved_slot() {
     let node = Node::start(1);
     let client = Client::before(&[&node]).await;
     let (hashes, calls) = in_sequence(&client, 8).await;

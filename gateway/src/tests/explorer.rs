@@ -5,7 +5,7 @@ use axum::http::header;
 use super::*;
 
 #[tokio::test]
-async fn a_browser_gets_the_explorer_and_a_program_the_greeting() {
+async fn the_root_path_serves_the_block_explorer_to_browsers_and_a_text_banner_to_other_clients() {
     let node = Node::start(1);
     let client = Client::before(&[&node]).await;
     let get = async |path: &str, accepted: &str| {
@@ -40,7 +40,7 @@ async fn a_browser_gets_the_explorer_and_a_program_the_greeting() {
 }
 
 #[tokio::test]
-async fn an_origin_is_not_admitted_because_it_equals_the_host() {
+async fn a_foreign_origin_header_is_refused_even_if_it_matches_the_host_header() {
     let node = Node::start(1);
     let client = Client::before(&[&node]).await;
     let call = json!({ "jsonrpc": "2.0", "id": 1, "method": "eth_blockNumber" });

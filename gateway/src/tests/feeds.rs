@@ -100,7 +100,7 @@ impl Fed {
 }
 
 #[tokio::test]
-async fn a_node_with_a_feed_is_not_probed() {
+async fn a_node_that_streams_its_status_is_not_polled() {
     let fed = Fed::start().await;
     until_not_polled(&fed.client, &fed.probes).await;
     fed.line.send_replace(status(9, true));
@@ -108,7 +108,7 @@ async fn a_node_with_a_feed_is_not_probed() {
 }
 
 #[tokio::test]
-async fn a_node_that_hangs_is_lost_although_its_feed_stays_open() {
+async fn a_hanging_node_is_marked_as_lost_although_its_status_stream_stays_open() {
     let fed = Fed::start().await;
     fed.node.chain().ignored_probes = Some(0);
     fed.line.send_replace(None);
@@ -116,7 +116,7 @@ async fn a_node_that_hangs_is_lost_although_its_feed_stays_open() {
 }
 
 #[tokio::test]
-async fn a_node_whose_feed_says_that_it_is_cut_off_is_lost() {
+async fn a_node_whose_status_stream_reports_it_cut_off_from_its_peers_is_marked_as_lost() {
     let fed = Fed::start().await;
     fed.node.chain().is_alone = true;
     fed.line.send_replace(status(6, false));

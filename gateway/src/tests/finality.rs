@@ -7,7 +7,7 @@ async fn waiting_gateway(node: &Node) -> Client {
 }
 
 #[tokio::test]
-async fn a_send_is_answered_once_a_block_has_it() {
+async fn when_waiting_for_finality_a_send_is_answered_only_once_its_transaction_is_mined() {
     // A node that has just taken over does not know the transaction yet.
     for reason in [Some("next_in_line"), Some("slow_execution"), None] {
         let node = Node::start(4);
@@ -54,7 +54,7 @@ async fn a_send_that_cannot_be_mined_is_answered_without_a_block() {
 }
 
 #[tokio::test]
-async fn by_default_a_send_does_not_wait() {
+async fn by_default_a_send_is_answered_without_waiting_for_its_transaction_to_be_mined() {
     let node = Node::start(4);
     let client = Client::before(&[&node]).await;
 

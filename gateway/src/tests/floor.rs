@@ -48,7 +48,7 @@ async fn pinned(directory: &Path, floor: u64) {
 }
 
 async fn stop(client: Client) {
-    client.gateway.closing.cancel();
+    client.gateway.shutdown.cancel();
     tokio::task::yield_now().await;
 }
 
@@ -74,7 +74,7 @@ async fn assert_history_is_missing(client: &Client) {
 }
 
 #[tokio::test]
-async fn without_a_registry_the_lowest_block_seen_outlives_its_node_and_the_gateway() {
+async fn without_a_registry_the_oldest_block_seen_is_remembered_across_node_loss_and_restarts() {
     let full = node_from(1);
     let pruned = [node_from(4_000), node_from(4_000)];
     pruned[1].chain().pool.push(PENDING);
@@ -105,7 +105,8 @@ async fn without_a_registry_the_lowest_block_seen_outlives_its_node_and_the_gate
 }
 
 #[tokio::test]
-async fn a_node_raises_the_floor_by_pruning_but_not_by_losing_its_blocks() {
+async fn the_oldest_block_the_gateway_expects_rises_when_a_node_prunes_but_not_when_it_loses_blocks()
+ {
     let nodes = [node_from(1), node_from(4_000)];
     nodes[1].chain().pool.push(PENDING);
     let directory = tempfile::tempdir().unwrap();
@@ -134,7 +135,7 @@ async fn a_node_raises_the_floor_by_pruning_but_not_by_losing_its_blocks() {
 }
 
 #[tokio::test]
-async fn the_registry_states_the_floor_to_a_gateway_that_never_saw_the_full_node() {
+async fn a_gateway_learns_the_oldest_retained_block_from_the_registry_even_if_no_node_has_it() {
     let node = node_from(4_000);
     node.chain().pool.push(PENDING);
     let list = status(json!({ "node1": listed("node1", &node, true) }));
@@ -174,7 +175,7 @@ async fn the_registry_states_the_floor_to_a_gateway_that_never_saw_the_full_node
 }
 
 #[tokio::test]
-async fn a_node_that_was_never_ready_cannot_tell_that_a_hash_is_unknown() {
+async fn a_missing_receipt_from_a_node_that_was_never_ready_is_an_error_instead_of_null() {
     let successor = node_from(1);
     successor.chain().height = 0;
     successor.chain().is_alone = true;
@@ -187,7 +188,7 @@ async fn a_node_that_was_never_ready_cannot_tell_that_a_hash_is_unknown() {
 }
 
 #[tokio::test]
-async fn a_batch_that_a_partial_node_answers_in_full_is_not_repeated() {
+async fn a_batch_fully_answered_by_a_node_that_may_lack_blocks_is_not_retried() {
     let node = node_from(1);
     node.chain().is_alone = true;
     node.chain().receipts_from = 0;

@@ -8,7 +8,8 @@ async fn probe(client: &Client, path: &str) -> StatusCode {
 }
 
 #[tokio::test]
-async fn a_cut_off_node_makes_the_gateway_stale_after_the_time_for_a_failover() {
+async fn the_gateway_reports_itself_stale_once_its_only_node_is_cut_off_for_longer_than_a_failover()
+{
     let node = Node::start(9);
     let client = Client::before(&[&node]).await;
     let known_node = Arc::clone(&client.gateway.relay.nodes.all()[0]);
@@ -48,7 +49,7 @@ async fn a_gateway_that_never_had_a_current_node_fails_the_probe_at_once() {
 }
 
 #[tokio::test]
-async fn reads_leave_a_cut_off_node_although_no_client_has_seen_a_newer_block() {
+async fn reads_avoid_a_cut_off_node_even_before_any_client_has_seen_a_newer_block() {
     let cut_off = Node::start(5);
     let current = Node::start(9);
     cut_off.chain().is_alone = true;
@@ -60,7 +61,7 @@ async fn reads_leave_a_cut_off_node_although_no_client_has_seen_a_newer_block() 
 }
 
 #[tokio::test]
-async fn a_gateway_that_answers_from_cut_off_nodes_beside_a_ready_one_is_stale() {
+async fn a_gateway_serving_the_head_of_cut_off_nodes_is_stale_although_a_ready_node_is_far_ahead() {
     let nodes = [Node::start(5), Node::start(5), Node::start(900)];
     for cut_off in &nodes[..2] {
         cut_off.chain().is_alone = true;

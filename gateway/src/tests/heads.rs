@@ -33,7 +33,7 @@ async fn rises_to(client: &Client, height: u64) {
 }
 
 #[tokio::test]
-async fn the_first_block_of_an_epoch_does_not_vanish() {
+async fn the_reported_head_rises_to_the_first_block_of_a_new_epoch_and_never_falls_back() {
     for first in 0..3 {
         let (nodes, client) = three().await;
         for node in &nodes {
@@ -45,7 +45,7 @@ async fn the_first_block_of_an_epoch_does_not_vanish() {
 }
 
 #[tokio::test]
-async fn an_epoch_is_shown_once_a_second_node_has_it() {
+async fn a_head_in_a_new_epoch_is_reported_only_once_a_second_node_is_in_that_epoch() {
     let (nodes, client) = three().await;
     nodes[0].chain().epoch = 1;
     nodes[0].chain().height = 49;
@@ -62,7 +62,7 @@ async fn a_head_far_ahead_of_the_others_is_not_shown() {
 }
 
 #[tokio::test]
-async fn a_client_follows_an_accepted_loss_to_a_lower_block() {
+async fn the_reported_head_falls_to_a_lower_block_after_a_recovery_with_data_loss() {
     let (nodes, client) = three().await;
     for node in &nodes {
         node.chain().epoch = 1;

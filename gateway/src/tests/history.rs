@@ -5,7 +5,7 @@ mod support;
 
 use self::support::{HEAD, LAST, NEW, OLD, Server, hash, hex, moved, moved_from};
 use super::*;
-use crate::warnings::Warning;
+use crate::warnings::GatewayWarning;
 
 const RECEIPT: &str = "eth_getTransactionReceipt";
 
@@ -79,7 +79,7 @@ async fn each_block_comes_from_its_own_chain() {
 }
 
 #[tokio::test]
-async fn what_the_old_chain_got_after_the_import_is_discarded() {
+async fn blocks_and_transactions_added_to_the_old_chain_after_the_migration_are_not_served() {
     let (client, old, _new) = moved(&[]).await;
     let pooled = B256::repeat_byte(9);
     old.ledger().pooled = Some(pooled);
@@ -113,7 +113,7 @@ async fn what_the_old_chain_got_after_the_import_is_discarded() {
 }
 
 #[tokio::test]
-async fn logs_filters_and_pages_of_traces_are_joined_in_order() {
+async fn logs_and_paged_traces_spanning_the_old_and_the_new_chain_are_joined_in_order() {
     let (client, _old, _new) = moved(&[]).await;
     let all: Vec<Value> = (LAST - 2..=HEAD).map(canonical).collect();
     assert_eq!(
@@ -250,7 +250,7 @@ async fn a_gap_or_garbage_is_an_error_and_never_an_empty_answer() {
 }
 
 #[tokio::test]
-async fn a_node_that_is_swapped_serves_nothing_from_the_next_call_on() {
+async fn old_history_is_unavailable_as_soon_as_the_old_node_serves_a_different_chain() {
     let (client, old, _new) = moved(&[]).await;
     let up = &client.gateway.relay.metrics.history_up;
     until("the old node is up", || up.get() == 1).await;
@@ -303,11 +303,14 @@ async fn new_transactions_do_not_depend_on_the_old_node() {
 }
 
 #[tokio::test]
-async fn a_late_transaction_is_reported_except_in_a_rehearsal() {
+async fn a_transaction_on_the_old_chain_after_migration_raises_a_warning_unless_chain_ids_differ() {
     let (client, old, _new) = moved(&[]).await;
     let warnings = &client.gateway.warnings;
     until_warned(&client, "history_not_frozen").await;
-    assert_eq!(*warnings.borrow(), [Warning::HistoryNotFrozen(LAST + 2)]);
+    assert_eq!(
+        *warnings.borrow(),
+        [GatewayWarning::HistoryNotFrozen(LAST + 2)]
+    );
     old.ledger().chain_id += 1;
     until("the warning ends", || warnings.borrow().is_empty()).await;
 }
@@ -343,7 +346,7 @@ async fn the_old_nodes_errors_reach_the_client_with_any_status() {
 }
 
 #[tokio::test]
-async fn a_refused_host_is_quoted_with_the_flags_that_allow_it() {
+async fn an_http_403_from_the_old_node_is_quoted_safely_and_names_the_host_allowlist_flags() {
     let (client, old, _new) = moved(&[]).await;
     old.ledger().status = Some(StatusCode::FORBIDDEN);
     let page = format!(
@@ -378,7 +381,7 @@ async fn a_refused_host_is_quoted_with_the_flags_that_allow_it() {
 }
 
 #[tokio::test]
-async fn an_old_receipt_or_transaction_needs_no_lookup() {
+async fn reading_a_receipt_or_transaction_of_the_old_chain_takes_a_single_call() {
     let (client, old, _new) = moved(&[]).await;
     for (method, hash) in [
         (RECEIPT, canonical(LAST)),
@@ -391,7 +394,7 @@ async fn an_old_receipt_or_transaction_needs_no_lookup() {
 }
 
 #[tokio::test]
-async fn checks_become_rare_until_a_call_fails() {
+async fn health_checks_of_the_old_node_back_off_until_a_call_to_it_fails() {
     let old = Server::start(OLD);
     old.script("eth_blockNumber", json!({ "result": hex(LAST) }));
     let started = Instant::now();
@@ -433,7 +436,7 @@ async fn a_pruned_transaction_index_is_found_with_few_calls() {
         // Rewards leave only samples, a hundredth of the chain apart.
         let latest = USED_FROM + if has_rewards { LAST / 100 } else { 0 };
         assert!(
-            matches!(warning, Warning::HistoryNotIndexed(height) if (USED_FROM..=latest).contains(&height)),
+            matches!(warning, GatewayWarning::HistoryNotIndexed(height) if (USED_FROM..=latest).contains(&height)),
             "{warning}"
         );
         for flag in ["--txlookuplimit 0", "--history.transactions 0"] {

@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test]
-async fn long_inputs_are_neither_kept_nor_repeated() {
+async fn oversized_ids_and_faucet_bodies_are_refused_and_error_messages_are_truncated() {
     let client = Client::before(&[&Node::start(1)]).await;
     let long = "x".repeat(10_000);
 

@@ -25,7 +25,7 @@ fn reads(more: usize) -> (Vec<Value>, Value) {
 }
 
 #[tokio::test]
-async fn many_reads_share_requests_and_few_do_not() {
+async fn concurrent_reads_are_merged_into_one_batch_only_when_there_are_many() {
     let node = Node::start(1);
     let client = merging(&[&node]).await;
     for more in [0, 6, 0, 20] {
@@ -46,7 +46,7 @@ async fn a_node_of_an_earlier_release_gets_each_read_alone() {
 }
 
 #[tokio::test]
-async fn a_deferred_read_and_the_following_reads_are_not_merged() {
+async fn after_a_node_declines_a_read_in_a_merged_batch_it_and_later_reads_are_sent_singly() {
     for refuses_batches in [false, true] {
         let node = Node::start(1);
         let client = merging(&[&node]).await;
@@ -63,11 +63,11 @@ async fn a_deferred_read_and_the_following_reads_are_not_merged() {
 }
 
 #[tokio::test]
-async fn a_read_at_an_unknown_head_or_at_none_is_not_merged() {
+async fn a_read_that_names_an_unknown_head_or_no_head_is_not_merged_with_other_reads() {
     let node = Node::start(1);
     let client = merging(&[&node]).await;
     let (calls, results) = reads(3);
-    let ahead = client.gateway.newest(None).of_next_block();
+    let ahead = client.gateway.newest_head(None).of_next_block();
     let (others, too_early, unmarked) = tokio::join!(
         biased;
         concurrently(&client, &calls),

@@ -39,7 +39,7 @@ async fn a_duplicate_is_refused_even_if_another_node_would_take_it() {
 }
 
 #[tokio::test]
-async fn a_retry_succeeds_only_for_a_transaction_mined_since_the_call() {
+async fn a_retried_send_of_a_mined_transaction_succeeds_only_if_it_was_mined_after_the_first_try() {
     for (mined_at, is_success) in [(5, false), (6, true)] {
         let node = Node::start(5);
         let client = Client::before(&[&node]).await;
@@ -81,7 +81,7 @@ async fn a_client_reads_its_own_pending_transaction() {
 }
 
 #[tokio::test]
-async fn old_state_is_read_where_it_is_kept_in_batches_too() {
+async fn single_and_batched_reads_of_old_state_are_routed_to_a_node_that_has_that_state() {
     let nodes = [Node::start(9), Node::start(9), Node::start(9)];
     let client = Client::before(&nodes.each_ref()).await;
     nodes[1..]
@@ -140,7 +140,7 @@ async fn a_filter_skips_no_block_after_a_transient_error() {
 }
 
 #[tokio::test]
-async fn padded_sends_do_not_use_up_the_budget_of_bodies() {
+async fn whitespace_padded_sends_do_not_exhaust_the_memory_budget_for_request_bodies() {
     let client = Client::before(&[&Node::start(1)]).await;
     let padding = " ".repeat(1 << 20);
     for _ in 0..40 {

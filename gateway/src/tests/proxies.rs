@@ -40,7 +40,7 @@ async fn the_paths_of_besu_and_polygon_edge_work() {
 }
 
 #[tokio::test]
-async fn a_filter_stays_in_its_gateway_as_the_manual_says() {
+async fn a_filter_is_unknown_to_other_gateways_as_documented() {
     let node = Node::start(1);
     let (own, other) = (
         Client::before(&[&node]).await,

@@ -49,7 +49,7 @@ async fn a_receipt_is_held_back_only_from_a_client_that_may_have_cached_the_nonc
 }
 
 #[tokio::test]
-async fn a_send_behind_a_read_restarts_the_delay() {
+async fn a_transaction_sent_after_a_read_in_one_batch_has_its_receipt_delayed_from_the_send() {
     let (node, delay) = (Node::start(1), Duration::from_secs(5));
     let client = Client::with(&[&node], |args| args.receipt_delay = delay).await;
     let from = client.call("eth_accounts", json!([])).await[0].clone();

@@ -73,7 +73,7 @@ async fn nodes_are_found_behind_replicas_that_hang_or_are_unavailable() {
 }
 
 #[tokio::test]
-async fn a_node_is_dropped_when_it_is_revoked_or_a_listed_one_answers() {
+async fn a_known_node_is_dropped_if_revoked_or_once_a_node_in_the_registrys_new_list_answers() {
     let node = Node::start(1);
     let mut known = Vec::new();
     for (id, approved, answering, expected, warning) in [

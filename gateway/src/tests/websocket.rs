@@ -96,7 +96,7 @@ async fn blocks_and_logs_are_reported_once_whichever_node_fails() {
     follow(6..=8).await;
     // It is behind, and not asked until it has what clients know.
     let third = Node::start(1);
-    client.gateway.relay.nodes.follow(
+    client.gateway.relay.nodes.replace_list(
         [crate::nodes::NodeEndpoints {
             name: "third".to_owned(),
             urls: vec![format!("http://{}", third.address)],
@@ -177,7 +177,7 @@ async fn a_subscription_goes_on_over_blocks_that_a_new_node_lacks() {
 }
 
 #[tokio::test]
-async fn a_client_that_is_behind_is_closed_with_the_reason() {
+async fn a_subscriber_too_many_blocks_behind_is_disconnected_with_the_reason() {
     let node = Node::start(4);
     let client = Client::before(&[&node]).await;
     let mut socket = Socket::connect(&client).await;
@@ -188,12 +188,12 @@ async fn a_client_that_is_behind_is_closed_with_the_reason() {
     assert_eq!(reason, "too slow: 199 blocks behind, 128 are allowed");
 
     let mut socket = Socket::connect(&client).await;
-    client.gateway.closing.cancel();
+    client.gateway.shutdown.cancel();
     assert_eq!(socket.next().await.unwrap_err().0, CloseCode::Away);
 }
 
 #[tokio::test]
-async fn a_lost_block_is_not_reported_in_the_place_of_the_one_after_it() {
+async fn a_rollback_disconnects_subscribers_and_new_subscriptions_never_get_the_discarded_block() {
     let node = Node::start(4);
     let client = Client::before(&[&node]).await;
     let mut socket = Socket::connect(&client).await;
@@ -215,7 +215,7 @@ async fn a_lost_block_is_not_reported_in_the_place_of_the_one_after_it() {
 }
 
 #[tokio::test]
-async fn a_subscription_that_no_node_can_check_is_no_fault_of_its_parameters() {
+async fn subscribing_while_all_nodes_are_down_gives_an_internal_error_not_invalid_params() {
     let node = Node::start(4);
     let client = Client::before(&[&node]).await;
     let mut socket = Socket::connect(&client).await;

@@ -1,7 +1,7 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::call::{Calls, request};
+use crate::call::{RequestCalls, request};
 
 /// Returns structs `T0`, `T1`, … of which each holds the next one in these members.
 fn nested(depth: usize, members: &[&str], dimensions: usize) -> Value {
@@ -17,7 +17,9 @@ fn nested(depth: usize, members: &[&str], dimensions: usize) -> Value {
 fn hash(types: &Value) -> Result<B256, String> {
     let data = json!({ "types": types, "primaryType": "T0", "message": { "a": [] } });
     let params = json!([Address::ZERO, data.to_string()]);
-    let Calls::One(call) = Calls::read(&request("1", "eth_signTypedData_v4", &params)) else {
+    let RequestCalls::One(call) =
+        RequestCalls::read(&request("1", "eth_signTypedData_v4", &params))
+    else {
         panic!("not one call")
     };
     read(&call)

@@ -25,9 +25,9 @@ pub struct AppointmentState {
     /// The owner set in force.
     current_owner_set: usize,
     /// The owner set that the node knows.
-    known_owner_set: usize,
+    owner_set_known_to_node: usize,
     /// For each owner set, the keys that have signed an appointment naming that set.
-    signers_by_set: [u8; 2],
+    signer_masks_by_owner_set: [u8; 2],
     is_bound_to_usurper: bool,
 }
 
@@ -46,9 +46,9 @@ pub enum AppointmentEvent {
 
 /// The model, with the broken rule.
 #[derive(Clone, Copy, Debug)]
-pub struct Appointments(pub Mutant);
+pub struct AppointmentModel(pub Mutant);
 
-impl Model for Appointments {
+impl Model for AppointmentModel {
     type State = AppointmentState;
     type Action = AppointmentEvent;
 
@@ -74,25 +74,27 @@ impl Model for Appointments {
     ) -> Option<AppointmentState> {
         let mut state = *last;
         match event {
-            AppointmentEvent::Sign(key, set) => state.signers_by_set[set] |= key,
+            AppointmentEvent::Sign(key, set) => state.signer_masks_by_owner_set[set] |= key,
             AppointmentEvent::Show(set) => {
                 let counted_keys = if self.0 == Mutant::AuthorityAppoints {
                     OWNER_KEYS[set] | AUTHORITY_KEY
                 } else {
                     OWNER_KEYS[set]
                 };
-                let approvals = (state.signers_by_set[set] & counted_keys).count_ones() as usize;
+                let approvals =
+                    (state.signer_masks_by_owner_set[set] & counted_keys).count_ones() as usize;
                 let is_current =
-                    set == state.known_owner_set || self.0 == Mutant::FormerOwnersAppoint;
+                    set == state.owner_set_known_to_node || self.0 == Mutant::FormerOwnersAppoint;
                 state.is_bound_to_usurper |=
                     is_current && rules::owners_consent(self.0, approvals, 4);
             }
             AppointmentEvent::ChangeOwners => state.current_owner_set = 1,
             AppointmentEvent::Sync => {
                 // The appointment lapses when the node learns that the owners have changed.
-                state.is_bound_to_usurper &= state.known_owner_set == state.current_owner_set
+                state.is_bound_to_usurper &= state.owner_set_known_to_node
+                    == state.current_owner_set
                     || self.0 == Mutant::AppointmentNeverLapses;
-                state.known_owner_set = state.current_owner_set;
+                state.owner_set_known_to_node = state.current_owner_set;
             }
         }
         Some(state)
@@ -101,7 +103,8 @@ impl Model for Appointments {
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::<Self>::always(NO_USURPER, |_, state| {
-                !state.is_bound_to_usurper || state.known_owner_set < state.current_owner_set
+                !state.is_bound_to_usurper
+                    || state.owner_set_known_to_node < state.current_owner_set
             }),
             Property::<Self>::sometimes(MISLED, |_, state| state.is_bound_to_usurper),
         ]

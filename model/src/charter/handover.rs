@@ -21,22 +21,22 @@ const REQUIRED_ACKNOWLEDGEMENTS: u32 = VALIDATORS - QUORUM + 1;
 /// A state of the world. Sets of validators are bit masks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct HandoverState {
-    obeying_appointee: u8,
-    knowing_later_owners: u8,
-    answered_appointee: u8,
+    obeying_appointee_mask: u8,
+    knowing_later_owners_mask: u8,
+    answered_appointee_mask: u8,
     /// Whether a validator had staged the old registry's draft when it answered the appointee.
     is_old_draft_reported: bool,
     /// Whether the appointee continues with the old registry's draft; `None` until the appointee
     /// has chosen.
-    keeps_old_draft: Option<bool>,
-    acknowledged_old_registry: u8,
-    acknowledged_appointee: u8,
+    appointee_keeps_old_draft: Option<bool>,
+    acknowledged_old_registry_mask: u8,
+    acknowledged_appointee_mask: u8,
 }
 
 impl HandoverState {
     fn appointee_completes(&self, keeps_old_draft: bool) -> bool {
-        self.keeps_old_draft == Some(keeps_old_draft)
-            && self.acknowledged_appointee.count_ones() >= REQUIRED_ACKNOWLEDGEMENTS
+        self.appointee_keeps_old_draft == Some(keeps_old_draft)
+            && self.acknowledged_appointee_mask.count_ones() >= REQUIRED_ACKNOWLEDGEMENTS
     }
 }
 
@@ -55,9 +55,9 @@ pub enum HandoverEvent {
 
 /// The model, with the broken rule.
 #[derive(Clone, Copy, Debug)]
-pub struct Handover(pub Mutant);
+pub struct RegistryHandoverModel(pub Mutant);
 
-impl Model for Handover {
+impl Model for RegistryHandoverModel {
     type State = HandoverState;
     type Action = HandoverEvent;
 
@@ -83,30 +83,33 @@ impl Model for Handover {
         } else {
             QUORUM
         };
-        let has_enough_answers = last.answered_appointee.count_ones() >= required_answers;
+        let has_enough_answers = last.answered_appointee_mask.count_ones() >= required_answers;
 
         match event {
-            HandoverEvent::Meet(node) if state.knowing_later_owners & node == 0 => {
-                state.obeying_appointee |= node;
-                state.answered_appointee |= node;
-                state.is_old_draft_reported |= state.acknowledged_old_registry & node != 0;
+            HandoverEvent::Meet(node) if state.knowing_later_owners_mask & node == 0 => {
+                state.obeying_appointee_mask |= node;
+                state.answered_appointee_mask |= node;
+                state.is_old_draft_reported |= state.acknowledged_old_registry_mask & node != 0;
             }
-            HandoverEvent::Choose if state.keeps_old_draft.is_none() && has_enough_answers => {
-                state.keeps_old_draft =
+            HandoverEvent::Choose
+                if state.appointee_keeps_old_draft.is_none() && has_enough_answers =>
+            {
+                state.appointee_keeps_old_draft =
                     Some(state.is_old_draft_reported && self.0 != Mutant::AppointeeIgnoresDraft);
             }
-            HandoverEvent::Stage(node) if state.obeying_appointee & node == 0 => {
-                state.acknowledged_old_registry |= node;
+            HandoverEvent::Stage(node) if state.obeying_appointee_mask & node == 0 => {
+                state.acknowledged_old_registry_mask |= node;
             }
             HandoverEvent::Stage(node)
-                if state.keeps_old_draft.is_some() && state.knowing_later_owners & node == 0 =>
+                if state.appointee_keeps_old_draft.is_some()
+                    && state.knowing_later_owners_mask & node == 0 =>
             {
-                state.acknowledged_appointee |= node;
+                state.acknowledged_appointee_mask |= node;
             }
             HandoverEvent::Learn(node) => {
-                state.knowing_later_owners |= node;
+                state.knowing_later_owners_mask |= node;
                 if self.0 == Mutant::AppointmentLapsesEarly {
-                    state.obeying_appointee &= !node;
+                    state.obeying_appointee_mask &= !node;
                 }
             }
             _ => return None,
@@ -118,7 +121,7 @@ impl Model for Handover {
         vec![
             Property::<Self>::always(ONE_RECORD, |_, state| {
                 !state.appointee_completes(false)
-                    || state.acknowledged_old_registry.count_ones() < REQUIRED_ACKNOWLEDGEMENTS
+                    || state.acknowledged_old_registry_mask.count_ones() < REQUIRED_ACKNOWLEDGEMENTS
             }),
             Property::<Self>::sometimes(CONTINUES, |_, state| state.appointee_completes(true)),
             Property::<Self>::sometimes(RECOVERS, |_, state| state.appointee_completes(false)),

@@ -20,32 +20,36 @@ const QUORUM_RULE: QuorumRule = QuorumRule::Byzantine;
 
 /// The model.
 #[derive(Clone, Copy, Debug)]
-pub struct Split {
+pub struct CharterSplitModel {
     /// Number of validators. Those with the lowest indices lie, and the quorum with the lowest
     /// indices has decided a block.
-    pub n: usize,
+    pub validator_count: usize,
     /// The broken rule.
     pub mutant: Mutant,
 }
 
-impl Split {
+impl CharterSplitModel {
     /// Returns the validators that the operator controls, as a bit mask.
     fn liars(self) -> u16 {
-        (1 << QUORUM_RULE.byzantine_faults(self.n)) - 1
+        (1 << QUORUM_RULE.byzantine_faults(self.validator_count)) - 1
     }
 
     /// Returns whether a draft with these signers has enough acknowledgements.
     fn is_complete(self, signers: u16) -> bool {
         let required_signers = match self.mutant {
-            Mutant::FaultModelIgnored => FaultModel::Crash.enforced_survivors(QUORUM_RULE, self.n),
-            Mutant::MarginSuffices => FaultModel::Byzantine.required_survivors(QUORUM_RULE, self.n),
-            _ => FaultModel::Byzantine.enforced_survivors(QUORUM_RULE, self.n),
+            Mutant::FaultModelIgnored => {
+                FaultModel::Crash.enforced_survivors(QUORUM_RULE, self.validator_count)
+            }
+            Mutant::MarginSuffices => {
+                FaultModel::Byzantine.required_survivors(QUORUM_RULE, self.validator_count)
+            }
+            _ => FaultModel::Byzantine.enforced_survivors(QUORUM_RULE, self.validator_count),
         };
         signers.count_ones() as usize >= required_signers
     }
 }
 
-impl Model for Split {
+impl Model for CharterSplitModel {
     /// The signers of each draft, as bits.
     type State = [u16; 2];
     /// The index of a draft, and the index of the validator to which it is shown.
@@ -56,7 +60,7 @@ impl Model for Split {
     }
 
     fn actions(&self, _: &Self::State, events: &mut Vec<Self::Action>) {
-        events.extend((0..self.n).flat_map(|node| [(0, node), (1, node)]));
+        events.extend((0..self.validator_count).flat_map(|node| [(0, node), (1, node)]));
     }
 
     fn next_state(&self, last: &Self::State, (draft, node): Self::Action) -> Option<Self::State> {
@@ -74,7 +78,8 @@ impl Model for Split {
                 !drafts.iter().all(|signers| model.is_complete(*signers))
             }),
             Property::<Self>::always(NO_LOSS, |model, [signers, _]| {
-                let honest_deciders = ((1 << QUORUM_RULE.quorum(model.n)) - 1) & !model.liars();
+                let honest_deciders =
+                    ((1 << QUORUM_RULE.quorum(model.validator_count)) - 1) & !model.liars();
                 !model.is_complete(*signers) || signers & honest_deciders != 0
             }),
             Property::<Self>::sometimes(COMPLETES, |model, [signers, _]| {

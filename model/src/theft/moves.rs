@@ -2,15 +2,17 @@
 
 use axolotl_common::membership::SeatChangeCounts;
 
-use super::{Conflict, Contact, Ending, HonestNode, Theft, TheftState};
-use crate::rules::{self, ChangeFacts};
+use super::{
+    ForcedRecordReaction, HonestNode, NodeConnectivity, TheftEnding, TheftModel, TheftState,
+};
+use crate::rules::{self, PlannedRecordFacts};
 
 /// Seats that the thief adds at once: enough to leave the old validators without a quorum.
 const SEATS_ADDED_AT_ONCE: u8 = 3;
 
 /// Who signs a change of the validators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Signer {
+pub enum ValidatorChangeSigner {
     /// The thief, with the stolen key.
     Thief,
     /// The true registry. After the appointment, this is the successor's registry.
@@ -21,34 +23,36 @@ pub enum Signer {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PlannedChange {
     /// Honest validators that lose their seat, one bit each.
-    pub loses: u8,
+    pub leaving_validator_mask: u8,
     /// Seats that the thief's nodes and dead keys lose.
-    pub freed_seats: u8,
+    pub freed_stolen_or_nodeless_seats: u8,
     /// Spares that gain a seat, one bit each.
-    pub gains: u8,
+    pub joining_spare_mask: u8,
     /// Seats for nodes of the thief, which accept them.
-    pub stolen_seats: u8,
+    pub new_stolen_seats: u8,
     /// Seats for keys that belong to no node.
-    pub dead_seats: u8,
+    pub new_nodeless_seats: u8,
     /// The validators that lose their seat approve.
-    pub is_approved: bool,
+    pub is_approved_by_leavers: bool,
     /// The record has the highest possible number.
-    pub has_highest_number: bool,
+    pub has_max_epoch_number: bool,
 }
 
 impl PlannedChange {
     fn seats_gained(self) -> usize {
-        self.gains.count_ones() as usize + usize::from(self.stolen_seats + self.dead_seats)
+        self.joining_spare_mask.count_ones() as usize
+            + usize::from(self.new_stolen_seats + self.new_nodeless_seats)
     }
 
     fn seats_lost(self) -> usize {
-        self.loses.count_ones() as usize + usize::from(self.freed_seats)
+        self.leaving_validator_mask.count_ones() as usize
+            + usize::from(self.freed_stolen_or_nodeless_seats)
     }
 }
 
 /// One move. Nodes are identified by their index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Move {
+pub enum TheftMove {
     /// A node fails.
     Fail {
         /// The node.
@@ -86,14 +90,14 @@ pub enum Move {
     /// A quorum votes for a planned record.
     Carry {
         /// Who signed it.
-        by: Signer,
+        by: ValidatorChangeSigner,
         /// The record.
         change: PlannedChange,
     },
     /// A recovery replaces the validators that are lost together with the quorum.
     Recover {
         /// Who signed the record, and chose the new validators.
-        by: Signer,
+        by: ValidatorChangeSigner,
     },
     /// The holders of the offline keys accept a loss, and the successor's registry continues with
     /// the survivors.
@@ -111,15 +115,15 @@ fn contains_node(node_mask: u8, node: usize) -> bool {
     node_mask >> node & 1 == 1
 }
 
-impl Theft {
+impl TheftModel {
     fn quorum(&self, chain: &TheftState) -> usize {
-        self.world.quorum.quorum(chain.seat_count())
+        self.bounds.quorum_rule.quorum(chain.seat_count())
     }
 
     /// Returns every possible move with the state after it.
-    pub fn moves(&self, chain: &TheftState) -> Vec<(Move, TheftState)> {
+    pub fn moves(&self, chain: &TheftState) -> Vec<(TheftMove, TheftState)> {
         let mut moves = Vec::new();
-        if chain.end.is_some() {
+        if chain.ending.is_some() {
             return moves;
         }
 
@@ -127,10 +131,13 @@ impl Theft {
             self.push_node_moves(chain, node, &mut moves);
         }
         self.push_appointment_moves(chain, &mut moves);
-        if !chain.are_numbers_exhausted {
+        if !chain.are_epoch_numbers_exhausted {
             for (by, change) in self.signed_changes(chain) {
                 if self.is_carried(chain, by, change) {
-                    moves.push((Move::Carry { by, change }, self.carry(chain, by, change)));
+                    moves.push((
+                        TheftMove::Carry { by, change },
+                        self.carry(chain, by, change),
+                    ));
                 }
             }
             self.push_recovery_moves(chain, &mut moves);
@@ -141,13 +148,17 @@ impl Theft {
         let has_sealed_member = chain
             .honest_nodes
             .iter()
-            .any(|honest| honest.is_member && honest.contact == Contact::Cut);
+            .any(|honest| honest.is_member && honest.connectivity == NodeConnectivity::Cut);
         if chain.voting_count() >= self.quorum(chain)
-            && rules::takes_forced(self.mutant, has_sealed_member, !self.world.offline_keys)
+            && rules::takes_forced(
+                self.mutant,
+                has_sealed_member,
+                !self.bounds.has_offline_keys,
+            )
         {
             let mut after = chain.clone();
-            after.end = Some(Ending::Forked);
-            moves.push((Move::Force, after));
+            after.ending = Some(TheftEnding::Forked);
+            moves.push((TheftMove::Force, after));
         }
         moves
     }
@@ -157,7 +168,7 @@ impl Theft {
         &self,
         chain: &TheftState,
         node: usize,
-        moves: &mut Vec<(Move, TheftState)>,
+        moves: &mut Vec<(TheftMove, TheftState)>,
     ) {
         let honest = chain.honest_nodes[node];
         let mut push = |step, change: &dyn Fn(&mut TheftState)| {
@@ -166,70 +177,78 @@ impl Theft {
             moves.push((step, after));
         };
 
-        if honest.is_member && honest.contact != Contact::Down && chain.remaining_failures > 0 {
-            push(Move::Fail { node }, &|after| {
+        if honest.is_member
+            && honest.connectivity != NodeConnectivity::Down
+            && chain.remaining_failures > 0
+        {
+            push(TheftMove::Fail { node }, &|after| {
                 after.remaining_failures -= 1;
-                after.honest_nodes[node].contact = Contact::Down;
+                after.honest_nodes[node].connectivity = NodeConnectivity::Down;
             });
         }
-        if honest.is_member && honest.contact == Contact::Connected && chain.remaining_cuts > 0 {
-            push(Move::CutOff { node }, &|after| {
+        if honest.is_member
+            && honest.connectivity == NodeConnectivity::Connected
+            && chain.remaining_cuts > 0
+        {
+            push(TheftMove::CutOff { node }, &|after| {
                 after.remaining_cuts -= 1;
-                after.honest_nodes[node].contact = Contact::Cut;
+                after.honest_nodes[node].connectivity = NodeConnectivity::Cut;
             });
         }
-        if honest.contact == Contact::Down && chain.remaining_restarts > 0 {
-            push(Move::Restart { node }, &|after| {
+        if honest.connectivity == NodeConnectivity::Down && chain.remaining_restarts > 0 {
+            push(TheftMove::Restart { node }, &|after| {
                 after.remaining_restarts -= 1;
-                after.honest_nodes[node].contact = Contact::Connected;
+                after.honest_nodes[node].connectivity = NodeConnectivity::Connected;
             });
         }
-        if honest.contact == Contact::Cut {
-            push(Move::Return { node }, &|after| {
-                after.honest_nodes[node].contact = Contact::Connected;
+        if honest.connectivity == NodeConnectivity::Cut {
+            push(TheftMove::Return { node }, &|after| {
+                after.honest_nodes[node].connectivity = NodeConnectivity::Connected;
             });
         }
 
-        if honest.contact != Contact::Connected {
+        if honest.connectivity != NodeConnectivity::Connected {
             return;
         }
-        if honest.conflict == Conflict::Unseen {
-            push(Move::Follow { node }, &|after| {
+        if honest.forced_record_reaction == ForcedRecordReaction::Unseen {
+            push(TheftMove::Follow { node }, &|after| {
                 self.meet_conflict(after, node);
             });
         }
 
-        if honest.is_behind && honest.conflict == Conflict::None {
+        if honest.lacks_newest_validator_change
+            && honest.forced_record_reaction == ForcedRecordReaction::None
+        {
             // The node would vote against the missed change if it finds a node running that
             // has lost its seat meanwhile.
             let is_dismissed_node_alive = (0..chain.honest_nodes.len())
                 .filter(|other| *other != node)
                 .any(|other| {
                     let other = chain.honest_nodes[other];
-                    other.has_lost_seat && other.contact != Contact::Down
+                    other.has_lost_seat && other.connectivity != NodeConnectivity::Down
                 });
             let would_vote = !is_dismissed_node_alive;
             let follows = rules::follows(self.mutant, would_vote);
-            push(Move::Follow { node }, &|after| {
+            push(TheftMove::Follow { node }, &|after| {
                 if follows {
-                    after.honest_nodes[node].is_behind = false;
+                    after.honest_nodes[node].lacks_newest_validator_change = false;
                     after.honest_nodes[node].obeys_successor |= after.is_successor_record_in_force;
                 } else {
-                    after.end = Some(Ending::LeftBehind);
+                    after.ending = Some(TheftEnding::LeftBehind);
                 }
             });
         }
 
         if chain.is_successor_appointed && honest.is_member && !honest.obeys_successor {
-            push(Move::Meet { node }, &|after| {
+            push(TheftMove::Meet { node }, &|after| {
                 after.honest_nodes[node].obeys_successor = true;
             });
         }
 
         // The thief shows a record that names an old base, and is invalid in every other way.
         if honest.is_member && rules::conflict_stops(self.mutant, false) {
-            push(Move::Contradict { node }, &|after| {
-                after.honest_nodes[node].contact = Contact::Down;
+            push(TheftMove::Contradict { node }, &|after| {
+                after.honest_nodes[node].connectivity = NodeConnectivity::Down;
                 after.remaining_restarts = 0;
             });
         }
@@ -238,55 +257,57 @@ impl Theft {
     /// Shows a node the forced record that abandoned its blocks. A quorum that ignores the record
     /// continues the old chain for good.
     fn meet_conflict(&self, chain: &mut TheftState, node: usize) {
-        chain.honest_nodes[node].conflict = if rules::conflict_stops(self.mutant, true) {
-            Conflict::Stopped
-        } else {
-            Conflict::Ignored
-        };
+        chain.honest_nodes[node].forced_record_reaction =
+            if rules::conflict_stops(self.mutant, true) {
+                ForcedRecordReaction::Stopped
+            } else {
+                ForcedRecordReaction::Ignored
+            };
 
-        let ignores = |honest: &&HonestNode| honest.conflict == Conflict::Ignored;
+        let ignores =
+            |honest: &&HonestNode| honest.forced_record_reaction == ForcedRecordReaction::Ignored;
         if chain.honest_nodes.iter().filter(ignores).count() >= self.quorum(chain) {
-            chain.end = Some(Ending::Forked);
+            chain.ending = Some(TheftEnding::Forked);
         }
     }
 
     /// Adds the appointment of a successor or, once all living validators obey the successor, the
     /// end of the change delay.
-    fn push_appointment_moves(&self, chain: &TheftState, moves: &mut Vec<(Move, TheftState)>) {
+    fn push_appointment_moves(&self, chain: &TheftState, moves: &mut Vec<(TheftMove, TheftState)>) {
         let mut after = chain.clone();
-        if self.world.offline_keys && !chain.is_successor_appointed {
+        if self.bounds.has_offline_keys && !chain.is_successor_appointed {
             after.is_successor_appointed = true;
-            moves.push((Move::Appoint, after));
+            moves.push((TheftMove::Appoint, after));
         } else if chain.is_successor_appointed && !chain.is_change_delay_over {
             let all_obey_successor = chain
                 .honest_nodes
                 .iter()
-                .filter(|honest| honest.is_member && honest.contact != Contact::Down)
+                .filter(|honest| honest.is_member && honest.connectivity != NodeConnectivity::Down)
                 .all(|honest| honest.obeys_successor);
             if all_obey_successor {
                 after.is_change_delay_over = true;
-                moves.push((Move::Wait, after));
+                moves.push((TheftMove::Wait, after));
             }
         }
     }
 
     /// Returns the changes that the thief or the registry may sign.
-    fn signed_changes(&self, chain: &TheftState) -> Vec<(Signer, PlannedChange)> {
+    fn signed_changes(&self, chain: &TheftState) -> Vec<(ValidatorChangeSigner, PlannedChange)> {
         let no_change = PlannedChange::default();
         let mut changes = Vec::new();
         let members =
             (0..chain.honest_nodes.len()).filter(|node| chain.honest_nodes[*node].is_member);
         let member_mask = members.clone().fold(0u8, |mask, node| mask | 1 << node);
 
-        if self.world.offline_keys {
+        if self.bounds.has_offline_keys {
             // Remove one validator. Its seat goes to the thief, to a dead key, or to nobody.
             let mut thefts = Vec::new();
             for node in members.clone() {
                 for (stolen_seats, dead_seats) in [(1, 0), (0, 1), (0, 0)] {
                     thefts.push(PlannedChange {
-                        loses: 1 << node,
-                        stolen_seats,
-                        dead_seats,
+                        leaving_validator_mask: 1 << node,
+                        new_stolen_seats: stolen_seats,
+                        new_nodeless_seats: dead_seats,
                         ..no_change
                     });
                 }
@@ -300,21 +321,21 @@ impl Theft {
             ];
             thefts.extend(
                 raids.map(|(loses, stolen_seats, dead_seats)| PlannedChange {
-                    loses,
-                    stolen_seats,
-                    dead_seats,
+                    leaving_validator_mask: loses,
+                    new_stolen_seats: stolen_seats,
+                    new_nodeless_seats: dead_seats,
                     ..no_change
                 }),
             );
 
             for change in thefts {
-                changes.push((Signer::Thief, change));
+                changes.push((ValidatorChangeSigner::Thief, change));
                 if rules::number_may_jump(self.mutant) {
                     let has_highest_number = true;
                     changes.push((
-                        Signer::Thief,
+                        ValidatorChangeSigner::Thief,
                         PlannedChange {
-                            has_highest_number,
+                            has_max_epoch_number: has_highest_number,
                             ..change
                         },
                     ));
@@ -331,23 +352,23 @@ impl Theft {
             return changes;
         };
         let heal = PlannedChange {
-            gains: 1 << spare,
+            joining_spare_mask: 1 << spare,
             ..no_change
         };
         for node in members {
             // A validator that votes is replaced by its own consent: it is drained.
             let change = PlannedChange {
-                loses: 1 << node,
-                is_approved: chain.honest_nodes[node].votes(),
+                leaving_validator_mask: 1 << node,
+                is_approved_by_leavers: chain.honest_nodes[node].votes(),
                 ..heal
             };
-            changes.push((Signer::Registry, change));
+            changes.push((ValidatorChangeSigner::Registry, change));
         }
-        if chain.stolen_seats + chain.dead_seats > 0 {
+        if chain.stolen_seats + chain.nodeless_seats > 0 {
             changes.push((
-                Signer::Registry,
+                ValidatorChangeSigner::Registry,
                 PlannedChange {
-                    freed_seats: 1,
+                    freed_stolen_or_nodeless_seats: 1,
                     ..heal
                 },
             ));
@@ -356,93 +377,110 @@ impl Theft {
     }
 
     /// Returns whether a quorum votes for a change.
-    fn is_carried(&self, chain: &TheftState, by: Signer, change: PlannedChange) -> bool {
-        let is_signed_by_stolen_key = by == Signer::Thief || !chain.is_successor_appointed;
-        let loses = (0..chain.honest_nodes.len()).filter(|node| contains_node(change.loses, *node));
+    fn is_carried(
+        &self,
+        chain: &TheftState,
+        by: ValidatorChangeSigner,
+        change: PlannedChange,
+    ) -> bool {
+        let is_signed_by_stolen_key =
+            by == ValidatorChangeSigner::Thief || !chain.is_successor_appointed;
+        let loses = (0..chain.honest_nodes.len())
+            .filter(|node| contains_node(change.leaving_validator_mask, *node));
         let leaves_without_delay =
-            |node: &usize| change.is_approved || !chain.honest_nodes[*node].votes();
+            |node: &usize| change.is_approved_by_leavers || !chain.honest_nodes[*node].votes();
         let seats = SeatChangeCounts {
             joining_validators: change.seats_gained(),
             leaving_validators: change.seats_lost(),
-            leaving_with_own_approval: loses.clone().filter(|_| change.is_approved).count(),
+            leaving_with_own_approval: loses
+                .clone()
+                .filter(|_| change.is_approved_by_leavers)
+                .count(),
             // The thief's nodes and dead keys are silent.
             leaving_without_change_delay: loses.filter(leaves_without_delay).count()
-                + usize::from(change.freed_seats),
+                + usize::from(change.freed_stolen_or_nodeless_seats),
         };
 
         let votes = |honest: &&HonestNode| {
-            let facts = ChangeFacts {
-                seats,
-                is_accepted: change.dead_seats == 0,
-                is_replaced: is_signed_by_stolen_key && honest.obeys_successor,
-                has_waited: chain.is_change_delay_over,
+            let facts = PlannedRecordFacts {
+                seat_changes: seats,
+                are_new_seats_accepted: change.new_nodeless_seats == 0,
+                is_signing_authority_replaced: is_signed_by_stolen_key && honest.obeys_successor,
+                is_change_delay_over: chain.is_change_delay_over,
             };
             honest.votes() && rules::votes_for_change(self.mutant, facts)
         };
 
         let thief_votes = match by {
-            Signer::Thief => chain.stolen_seats,
-            Signer::Registry => 0,
+            ValidatorChangeSigner::Thief => chain.stolen_seats,
+            ValidatorChangeSigner::Registry => 0,
         };
         chain.honest_nodes.iter().filter(votes).count() + thief_votes >= self.quorum(chain)
     }
 
     /// Returns the state after a change has taken force.
-    fn carry(&self, chain: &TheftState, by: Signer, change: PlannedChange) -> TheftState {
+    fn carry(
+        &self,
+        chain: &TheftState,
+        by: ValidatorChangeSigner,
+        change: PlannedChange,
+    ) -> TheftState {
         let mut after = chain.clone();
-        after.end = match by {
-            Signer::Thief => self.violation_by(chain, change),
-            Signer::Registry => None,
+        after.ending = match by {
+            ValidatorChangeSigner::Thief => self.violation_by(chain, change),
+            ValidatorChangeSigner::Registry => None,
         };
 
         for (node, honest) in after.honest_nodes.iter_mut().enumerate() {
-            honest.is_behind |= honest.contact != Contact::Connected;
-            if contains_node(change.loses, node) {
+            honest.lacks_newest_validator_change |=
+                honest.connectivity != NodeConnectivity::Connected;
+            if contains_node(change.leaving_validator_mask, node) {
                 unseat(honest);
             }
-            if contains_node(change.gains, node) {
+            if contains_node(change.joining_spare_mask, node) {
                 seat(honest);
             }
         }
-        if chain.is_successor_appointed && by == Signer::Registry {
+        if chain.is_successor_appointed && by == ValidatorChangeSigner::Registry {
             apply_successor_record(&mut after);
         }
 
-        let freed = usize::from(change.freed_seats);
+        let freed = usize::from(change.freed_stolen_or_nodeless_seats);
         let from_thief = freed.min(chain.stolen_seats);
-        after.stolen_seats = chain.stolen_seats - from_thief + usize::from(change.stolen_seats);
-        after.dead_seats = chain.dead_seats - (freed - from_thief) + usize::from(change.dead_seats);
-        after.are_numbers_exhausted = change.has_highest_number;
+        after.stolen_seats = chain.stolen_seats - from_thief + usize::from(change.new_stolen_seats);
+        after.nodeless_seats =
+            chain.nodeless_seats - (freed - from_thief) + usize::from(change.new_nodeless_seats);
+        after.are_epoch_numbers_exhausted = change.has_max_epoch_number;
         after
     }
 
     /// Returns the violation, if any, that a change signed by the thief causes.
-    fn violation_by(&self, chain: &TheftState, change: PlannedChange) -> Option<Ending> {
-        let takes_seat = (0..)
-            .zip(&chain.honest_nodes)
-            .any(|(node, honest)| contains_node(change.loses, node) && honest.votes());
+    fn violation_by(&self, chain: &TheftState, change: PlannedChange) -> Option<TheftEnding> {
+        let takes_seat = (0..).zip(&chain.honest_nodes).any(|(node, honest)| {
+            contains_node(change.leaving_validator_mask, node) && honest.votes()
+        });
         let violation = if takes_seat {
-            Ending::SeatTaken
+            TheftEnding::SeatTaken
         } else if change.seats_gained() != change.seats_lost() {
-            Ending::Resized
-        } else if change.dead_seats > 0 {
-            Ending::DeadSeat
+            TheftEnding::Resized
+        } else if change.new_nodeless_seats > 0 {
+            TheftEnding::DeadSeat
         } else if all_voters_obey_successor(chain) {
-            Ending::ReplacedActed
+            TheftEnding::ReplacedActed
         } else {
             return None;
         };
 
-        let tolerated_faults = self.world.quorum.byzantine_faults(chain.seat_count());
+        let tolerated_faults = self.bounds.quorum_rule.byzantine_faults(chain.seat_count());
         if chain.stolen_seats > tolerated_faults {
-            Some(Ending::Overrun)
+            Some(TheftEnding::Overrun)
         } else {
             Some(violation)
         }
     }
 
     /// Adds the moves that are possible while the quorum is lost.
-    fn push_recovery_moves(&self, chain: &TheftState, moves: &mut Vec<(Move, TheftState)>) {
+    fn push_recovery_moves(&self, chain: &TheftState, moves: &mut Vec<(TheftMove, TheftState)>) {
         let voting_count = chain.voting_count();
         let quorum = self.quorum(chain);
         let seat_count = chain.seat_count();
@@ -461,9 +499,10 @@ impl Theft {
             if survivors_obey_thief {
                 let mut after = after_recovery(chain, 0);
                 after.stolen_seats = seat_count - voting_count;
-                after.end = all_voters_obey_successor(chain).then_some(Ending::ReplacedActed);
-                let by = Signer::Thief;
-                moves.push((Move::Recover { by }, after));
+                after.ending =
+                    all_voters_obey_successor(chain).then_some(TheftEnding::ReplacedActed);
+                let by = ValidatorChangeSigner::Thief;
+                moves.push((TheftMove::Recover { by }, after));
             }
         }
 
@@ -474,7 +513,9 @@ impl Theft {
             .filter(|honest| honest.is_spare())
             .count();
         let spares_needed = if chain.is_successor_appointed {
-            self.world.members.saturating_sub(voting_count)
+            self.bounds
+                .initial_member_count
+                .saturating_sub(voting_count)
         } else {
             seat_count - voting_count
         };
@@ -486,8 +527,9 @@ impl Theft {
             let mut after = after_recovery(chain, spares_needed);
             apply_successor_record(&mut after);
             // A quorum that is away may have decided blocks that no survivor knows of.
-            let is_away =
-                |honest: &HonestNode| honest.is_member && honest.contact != Contact::Connected;
+            let is_away = |honest: &HonestNode| {
+                honest.is_member && honest.connectivity != NodeConnectivity::Connected
+            };
             let away_count = chain
                 .honest_nodes
                 .iter()
@@ -496,14 +538,17 @@ impl Theft {
             if away_count >= quorum {
                 for (old_node, new_node) in chain.honest_nodes.iter().zip(&mut after.honest_nodes) {
                     if is_away(old_node) {
-                        new_node.conflict = Conflict::Unseen;
+                        new_node.forced_record_reaction = ForcedRecordReaction::Unseen;
                     }
                 }
             }
-            moves.push((Move::AcceptLoss, after));
+            moves.push((TheftMove::AcceptLoss, after));
         } else if has_enough_survivors {
-            let by = Signer::Registry;
-            moves.push((Move::Recover { by }, after_recovery(chain, spares_needed)));
+            let by = ValidatorChangeSigner::Registry;
+            moves.push((
+                TheftMove::Recover { by },
+                after_recovery(chain, spares_needed),
+            ));
         }
     }
 }
@@ -524,7 +569,7 @@ fn unseat(honest: &mut HonestNode) {
 fn apply_successor_record(chain: &mut TheftState) {
     chain.is_successor_record_in_force = true;
     for honest in &mut chain.honest_nodes {
-        honest.obeys_successor |= !honest.is_behind;
+        honest.obeys_successor |= !honest.lacks_newest_validator_change;
     }
 }
 
@@ -550,10 +595,10 @@ fn after_recovery(chain: &TheftState, spares: usize) -> TheftState {
         } else if honest.is_member && !honest.votes() {
             unseat(honest);
         }
-        honest.is_behind |= honest.contact != Contact::Connected;
+        honest.lacks_newest_validator_change |= honest.connectivity != NodeConnectivity::Connected;
     }
 
     after.stolen_seats = 0;
-    after.dead_seats = 0;
+    after.nodeless_seats = 0;
     after
 }

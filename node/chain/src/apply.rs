@@ -7,7 +7,7 @@ use axolotl_common::{
     recovery::RecordRejection,
 };
 use axolotl_ledger::{
-    Block, BlockError, ExecutedBlock, ExecutionError, InvalidBlock, Tx, Unlimited,
+    Block, BlockError, ExecutedBlock, ExecutionError, InvalidBlock, NoTimeLimit, Tx,
 };
 
 use crate::{
@@ -124,7 +124,7 @@ impl BlockImporter<'_> {
         for raw in blocks {
             self.apply(raw, |_| {
                 let block = Block::decode(&raw.block, self.chain.spec().chain.id, &|_| None)?;
-                Ok(self.chain.execute(block, &Unlimited))
+                Ok(self.chain.execute(block, &NoTimeLimit))
             })??;
         }
         Ok(self.chain.publish()?)

@@ -11,8 +11,8 @@ use alloy_primitives::B256;
 use axolotl_common::{BlockRanges, Height};
 use axolotl_ledger::read_header;
 use axolotl_storage::{
-    block_log::NewBlock,
-    state_store::{LogTerm, Pending},
+    block_log::BlockToAppend,
+    state_store::{LogSearchTerm, PendingChanges},
 };
 
 use super::{
@@ -296,7 +296,7 @@ fn add_older_blocks(
         .map(|verified| Height(verified.block.header.number));
     marks.note_without_receipts(&BlockRanges::from_iter(heights_without_receipts))?;
 
-    let mut index_entries = Pending::default();
+    let mut index_entries = PendingChanges::default();
     let has_address_index = inner.layered_state.store().has_addresses();
     for verified in blocks {
         let height = verified.block.header.number;
@@ -313,16 +313,16 @@ fn add_older_blocks(
             } else {
                 Vec::new()
             };
-            inner.block_log.append(&NewBlock {
+            inner.block_log.append(&BlockToAppend {
                 height: Height(height),
-                block: bytes,
+                encoded_block: bytes,
                 proof: &verified.proof,
                 receipts: verified.receipts.as_deref(),
                 senders: &senders,
             })?;
         }
 
-        let logs = LogTerm::of_receipts(verified.receipts.as_deref().unwrap_or_default());
+        let logs = LogSearchTerm::of_receipts(verified.receipts.as_deref().unwrap_or_default());
         if !is_indexed {
             index_entries.index(verified.hash, height, transactions, &logs);
             if has_address_index {

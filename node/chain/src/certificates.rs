@@ -6,7 +6,7 @@
 
 use axolotl_common::{FinalityProof, ValidatorSet};
 use axolotl_ledger::read_header;
-use axolotl_storage::block_log::RecordFault;
+use axolotl_storage::block_log::BlockRecordFault;
 
 use super::{Chain, StorageError, follow::begins_epoch};
 
@@ -63,7 +63,7 @@ impl<'a> StoredProofVerifier<'a> {
             .map_err(|why| StorageError::Damaged {
                 height,
                 block_log_offset: 0,
-                why: RecordFault::Certificate(why),
+                why: BlockRecordFault::Certificate(why),
             });
         chain.shared.note_if_damaged(result)
     }

@@ -11,7 +11,7 @@ use axolotl_common::{
 use axolotl_ledger::{
     Block, BlockAttributes, ChainSpec, ExecutedBlock, ExecutionError, FlatState, PartialBlock,
     StateError, TimeLimit, Transaction, Tx, TxSource, build_block,
-    execution::{RuleCheck, check_account_rules},
+    execution::{AccountRulesCheck, check_account_rules},
     fork_schedule, params_schedule,
     permissions::administrators_are_replaceable,
 };
@@ -365,7 +365,7 @@ impl Chain {
     ///
     /// Also returns `None` while there is no state, and if the store fails, which ends the process
     /// elsewhere. Skipping the check is safe, because every block checks its transactions again.
-    pub fn check_account_rules(&self, tx: &Transaction, now_s: u64) -> Option<RuleCheck> {
+    pub fn check_account_rules(&self, tx: &Transaction, now_s: u64) -> Option<AccountRulesCheck> {
         let head = self.head();
         let state = self.state(head.height()).ok()?;
         check_account_rules(self.spec(), &head.header, head.hash, &*state, tx, now_s).ok()?

@@ -13,7 +13,7 @@ use std::{
 use axolotl_common::{Height, crypto::random_bytes};
 use axolotl_storage::{
     schema::Checkpoint,
-    state_store::{Pending, StoreError},
+    state_store::{PendingChanges, StateStoreError},
 };
 
 use super::{
@@ -269,7 +269,7 @@ impl CheckpointScheduler<'_> {
     /// Starts the thread that writes a checkpoint. It is paced until the channel is closed.
     fn spawn_writer(
         &self,
-        changes: Arc<Pending>,
+        changes: Arc<PendingChanges>,
         checkpoint: Checkpoint,
         pacing_receiver: mpsc::Receiver<()>,
     ) -> Result<WriterThread, StorageError> {
@@ -321,7 +321,7 @@ impl CheckpointScheduler<'_> {
 
     /// Freezes the overlay, and returns its changes with a checkpoint of the tip. Returns `None` if
     /// there is nothing to write, or the tip is not published yet.
-    fn freeze(&self) -> Result<Option<(Arc<Pending>, Checkpoint)>, StorageError> {
+    fn freeze(&self) -> Result<Option<(Arc<PendingChanges>, Checkpoint)>, StorageError> {
         let _tip_guard = self.shared.tip_lock.read();
         let tip = self.shared.tip();
 
@@ -366,12 +366,12 @@ fn pacer(pacing_receiver: mpsc::Receiver<()>, pause: Duration) -> impl FnMut() {
 }
 
 /// Makes readers use the checkpoint that was just written, instead of the frozen changes in memory.
-fn switch_to_new_checkpoint(layers: &LayeredState) -> Result<(), StoreError> {
+fn switch_to_new_checkpoint(layers: &LayeredState) -> Result<(), StateStoreError> {
     // Backfill and block repair add index entries to the store from other threads. The lock keeps a
     // stale read view from hiding those entries: either the view opened here includes them, or the
     // other thread installs a newer view afterwards.
     let _view_order_guard = layers.lock_view_order();
-    let (_, base) = layers.store().base()?;
+    let (_, base) = layers.store().checkpoint_view()?;
     layers.finish_checkpoint(base);
     Ok(())
 }

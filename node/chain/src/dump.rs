@@ -25,7 +25,7 @@ use alloy_primitives::B256;
 use axolotl_common::Height;
 use axolotl_files::{FileError, hint};
 use axolotl_ledger::{ExecutionError, StateError};
-use axolotl_storage::state_store::StoreError;
+use axolotl_storage::state_store::StateStoreError;
 
 use crate::{Chain, ReplayProgress, StorageError};
 
@@ -92,8 +92,8 @@ pub enum DumpError {
     Write(io::Error),
 }
 
-impl From<StoreError> for DumpError {
-    fn from(error: StoreError) -> Self {
+impl From<StateStoreError> for DumpError {
+    fn from(error: StateStoreError) -> Self {
         Self::Storage(error.into())
     }
 }

@@ -14,7 +14,7 @@ use axolotl_common::{
     EpochRecord, FinalityProof, SignedRecord, ValidatorSet,
     recovery::{ValidatorSets, voters_of_adopted_block, with_set_added},
 };
-use axolotl_ledger::{Block, ChainSpec, DueRecord, Governance, block::builder_of};
+use axolotl_ledger::{Block, BlockMembership, ChainSpec, DueEpochRecord, block::builder_of};
 use axolotl_storage::schema::Checkpoint;
 
 use super::{FatalFault, Head, StorageError};
@@ -34,12 +34,12 @@ impl Head {
         &'a self,
         spec: &ChainSpec,
         validator_sets: &'a ValidatorSets,
-    ) -> Governance<'a> {
+    ) -> BlockMembership<'a> {
         let due_record = match (
             self.record_awaiting_next_block.as_deref(),
             self.previous_validators.as_deref(),
         ) {
-            (Some(signed), Some(succeeded)) => Some(DueRecord {
+            (Some(signed), Some(succeeded)) => Some(DueEpochRecord {
                 signed_record: signed,
                 preceding_validator_set: succeeded,
                 validators_of_adopted_block: voters_of_adopted_block(
@@ -51,7 +51,7 @@ impl Head {
             _ => None,
         };
 
-        Governance {
+        BlockMembership {
             validators: &self.validators,
             record_due_in_block: due_record,
         }
@@ -200,7 +200,7 @@ impl Tip {
         let set = validator_set_of(spec, &spec.genesis.first_epoch_record());
         let head = Head {
             header: spec.genesis_block.header.clone(),
-            hash: spec.genesis_hash_block(),
+            hash: spec.genesis_block_hash(),
             certificate: None,
             validators: Arc::new(set.clone()),
             previous_validators: None,
@@ -218,10 +218,10 @@ impl Tip {
     pub(super) fn checkpoint(&self, spec: &ChainSpec, log_position: u64) -> Checkpoint {
         let head = &self.head;
         Checkpoint {
-            genesis: spec.genesis_hash_block(),
-            hash: head.hash,
+            genesis_hash: spec.genesis_block_hash(),
+            block_hash: head.hash,
             header: head.header.clone(),
-            log_position,
+            block_log_end: log_position,
             validator_sets: (*self.validator_sets).clone(),
             newest_epoch_starts_at_next_block: head.previous_validators.is_some(),
             record_due_in_next_block: head.record_awaiting_next_block.as_deref().cloned(),
@@ -244,11 +244,11 @@ impl Tip {
         let previous_validators = sets_newest_first
             .next()
             .filter(|_| checkpoint.newest_epoch_starts_at_next_block);
-        let is_genesis = checkpoint.hash == checkpoint.genesis;
+        let is_genesis = checkpoint.block_hash == checkpoint.genesis_hash;
 
         let head = Head {
             header: checkpoint.header.clone(),
-            hash: checkpoint.hash,
+            hash: checkpoint.block_hash,
             certificate: proof.and_then(|proof| proof.certificate().cloned()),
             validators: Arc::new(validators.clone()),
             previous_validators: previous_validators.cloned().map(Arc::new),

@@ -7,10 +7,10 @@ use axolotl_common::{Height, certificate::CertificateError};
 use axolotl_files::FileError;
 use axolotl_ledger::{BlockError, InvalidBlock, StateError, UnknownFork};
 use axolotl_storage::{
-    block_log::{BlockLogError, RecordFault},
+    block_log::{BlockLogError, BlockRecordFault},
     genesis_file::GenesisFileError,
-    record_log::LogError,
-    state_store::{DamagedBlock, StoreError},
+    record_log::RecordLogError,
+    state_store::{DamagedFileBlock, StateStoreError},
 };
 
 /// An error of an operation on the chain.
@@ -27,7 +27,7 @@ pub enum StorageError {
         /// Position in the block log; 0 when it is not known.
         block_log_offset: u64,
         /// Cause.
-        why: RecordFault,
+        why: BlockRecordFault,
     },
     /// The data directory holds another chain.
     #[error(
@@ -75,13 +75,13 @@ pub enum StorageError {
 pub enum FatalFault {
     /// The block log failed.
     #[error("block log: {0}")]
-    Log(#[from] LogError),
+    Log(#[from] RecordLogError),
     /// An operation on a file failed.
     #[error(transparent)]
     File(#[from] FileError),
     /// The state store failed.
     #[error(transparent)]
-    Store(#[from] StoreError),
+    Store(#[from] StateStoreError),
     /// The accounts of the genesis cannot be read.
     #[error(transparent)]
     Genesis(#[from] GenesisFileError),
@@ -132,10 +132,10 @@ pub enum FatalFault {
 pub enum UnusableStore {
     /// The store is damaged.
     #[error(transparent)]
-    Damaged(StoreError),
+    Damaged(StateStoreError),
     /// A disk block of the store's file is damaged.
     #[error("{0}")]
-    DamagedBlock(DamagedBlock),
+    DamagedBlock(DamagedFileBlock),
     /// The store holds only some of the genesis accounts.
     #[error("the genesis accounts were only partially written")]
     PartialGenesis,
@@ -215,14 +215,14 @@ impl StorageError {
     }
 }
 
-impl From<LogError> for StorageError {
-    fn from(error: LogError) -> Self {
+impl From<RecordLogError> for StorageError {
+    fn from(error: RecordLogError) -> Self {
         Self::fatal(error)
     }
 }
 
-impl From<StoreError> for StorageError {
-    fn from(error: StoreError) -> Self {
+impl From<StateStoreError> for StorageError {
+    fn from(error: StateStoreError) -> Self {
         Self::fatal(error)
     }
 }

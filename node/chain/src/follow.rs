@@ -26,7 +26,7 @@ use axolotl_common::{
 use axolotl_ledger::{
     Block, BlockError, ChainSpec,
     block::{has_record, requests_hash},
-    peek_header, read_planned,
+    peek_header, read_planned_record,
 };
 
 use super::{
@@ -371,7 +371,7 @@ impl AdoptedBlockExecution for NoAdoptedBlockExecution<'_> {
     ) -> Result<ExecutedAdoptedBlock<()>, RecordValidationError<Infallible>> {
         Ok(ExecutedAdoptedBlock {
             execution_result: (),
-            validators_of_record_in_block: read_planned(block)
+            validators_of_record_in_block: read_planned_record(block)
                 .map(|signed| validator_set_of(self.0, &signed.record)),
         })
     }

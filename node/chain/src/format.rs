@@ -69,7 +69,7 @@ fn mark_oldest_release(shared: &SharedChainState) -> Result<Option<OldestRelease
 
     if let Some(release) = release {
         let access = &shared.options.disk_access_mode;
-        access.change(|| note_oldest_release(&shared.dir, release))?;
+        access.if_writable(|| note_oldest_release(&shared.dir, release))?;
     }
 
     // If the state could not be read, the next call tries again.

@@ -8,7 +8,7 @@ use std::ops::{Range, RangeInclusive};
 
 use alloy_primitives::{Address, B256};
 use axolotl_common::{BlockRanges, Height};
-use axolotl_storage::state_store::{LogTerm, Order};
+use axolotl_storage::state_store::{LogSearchTerm, TransactionListOrder};
 
 use super::{BlockReader, Chain, StorageError};
 
@@ -100,7 +100,7 @@ impl ChainIndexes<'_> {
         &self,
         address: &Address,
         range: Range<(Height, usize)>,
-        order: Order,
+        order: TransactionListOrder,
         max_count: usize,
     ) -> Result<Option<AddressTransactions>, StorageError> {
         let to_stored_position =
@@ -138,10 +138,10 @@ impl ChainIndexes<'_> {
     /// When the store fails.
     pub fn blocks_with_logs(
         &self,
-        groups: &[Vec<LogTerm>],
+        groups: &[Vec<LogSearchTerm>],
         heights: RangeInclusive<u64>,
     ) -> Result<Vec<Height>, StorageError> {
-        let any_log = [vec![LogTerm::any()]];
+        let any_log = [vec![LogSearchTerm::any()]];
         let groups = if groups.is_empty() {
             &any_log[..]
         } else {
@@ -179,7 +179,7 @@ impl ChainIndexes<'_> {
     /// Returns the sorted heights in a range that the index lists for any of the terms.
     fn heights_with_any_term(
         &self,
-        terms: &[LogTerm],
+        terms: &[LogSearchTerm],
         heights: &RangeInclusive<u64>,
     ) -> Result<Vec<u64>, StorageError> {
         let layers = &self.chain.shared.layered_state;

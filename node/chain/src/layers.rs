@@ -9,7 +9,7 @@
 //! The *reverse diff* of a block holds the values that the block overwrote. To read the state at a
 //! block between the base and the tip, the reverse diffs of the blocks above it are searched first,
 //! lowest block first, and then the layers. Below the base, the store's own history gives the state
-//! ([`Past`]).
+//! ([`HistoricalState`]).
 //!
 //! The lock on the layers is held only for lookups in memory. A reader clones the base under the
 //! lock, and releases the lock before it reads the store.
@@ -25,12 +25,12 @@ use std::{
 
 use alloy_primitives::{Address, B256, Bytes, U256};
 use axolotl_ledger::{
-    Account, Block, FlatState, Overlay, Receipt, StateDiff, StateError,
-    state::{Branch, BranchKey},
+    Account, Block, FlatState, Receipt, StateDiff, StateError, StateOverlay,
+    state::{BranchKey, TrieBranch},
 };
 use axolotl_storage::state_store::{
-    Base, Changed, LogTerm, Order, Past, Pending, Reverse, StateStore, StoreError, TxPosition,
-    diff_bytes,
+    ChangedKeys, CheckpointView, HistoricalState, LogSearchTerm, PendingChanges, ReverseDiff,
+    StateStore, StateStoreError, TransactionListOrder, TxPosition, diff_bytes,
 };
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
@@ -43,7 +43,7 @@ const MAX_OLD_BRANCHES_BYTES: usize = 8 << 20;
 /// The trie branches that one block changed, as they were before that block.
 #[derive(Debug)]
 struct PreviousTrieBranches {
-    branches: BTreeMap<BranchKey, Option<Arc<Branch>>>,
+    branches: BTreeMap<BranchKey, Option<Arc<TrieBranch>>>,
     size_bytes: usize,
 }
 
@@ -71,18 +71,18 @@ struct LayerStack {
     active_layer_gas: u64,
     /// Gas that the blocks in the frozen layer used.
     frozen_layer_gas: u64,
-    active_layer: Pending,
-    frozen_layer: Option<Arc<Pending>>,
+    active_layer: PendingChanges,
+    frozen_layer: Option<Arc<PendingChanges>>,
     cached_checkpoint_state: Arc<CachedCheckpointState>,
     /// One reverse diff for each block above the base. The last is the tip's.
-    reverse_diffs: VecDeque<Arc<Reverse>>,
+    reverse_diffs: VecDeque<Arc<ReverseDiff>>,
     /// One entry for each of the newest blocks. The last is the tip's.
     previous_trie_branches: VecDeque<PreviousTrieBranches>,
     previous_trie_branches_bytes: usize,
 }
 
 impl LayerStack {
-    fn base(&self) -> &Arc<Base> {
+    fn base(&self) -> &Arc<CheckpointView> {
         &self.cached_checkpoint_state.checkpoint_state
     }
 
@@ -106,24 +106,24 @@ impl LayerStack {
             .reverse_diffs
             .iter()
             .skip(first)
-            .map(|reverse| &reverse.diff))
+            .map(|reverse| &reverse.overwritten_values))
     }
 
     /// Returns the layers above the base, newest first.
-    fn layers(&self) -> impl DoubleEndedIterator<Item = &Pending> {
+    fn layers(&self) -> impl DoubleEndedIterator<Item = &PendingChanges> {
         std::iter::once(&self.active_layer).chain(self.frozen_layer.as_deref())
     }
 
     /// Returns the state at `height` from the store's history, or `None` if that height is not
     /// below the base.
-    fn state_below_base(&self, height: u64) -> Result<Option<Past>, StateError> {
+    fn state_below_base(&self, height: u64) -> Result<Option<HistoricalState>, StateError> {
         if height >= self.base().height() {
             return Ok(None);
         }
         if height < self.base().oldest() {
             return Err(not_retained(height));
         }
-        Ok(Some(Past::new(Arc::clone(self.base()), height)))
+        Ok(Some(HistoricalState::new(Arc::clone(self.base()), height)))
     }
 }
 
@@ -132,7 +132,7 @@ fn not_retained(height: u64) -> StateError {
 }
 
 /// A checkpoint, and the keys that each block between it and some other height changed.
-pub(super) type CheckpointWithChanges = (Arc<Base>, Vec<Changed>);
+pub(super) type CheckpointWithChanges = (Arc<CheckpointView>, Vec<ChangedKeys>);
 
 /// Size of the changes since the last checkpoint was started.
 #[derive(Clone, Copy, Debug, Default)]
@@ -156,7 +156,7 @@ pub(super) struct LayeredState {
 impl LayeredState {
     pub(super) fn new(
         store: impl Into<Arc<StateStore>>,
-        base: Base,
+        base: CheckpointView,
         trie_cache_bytes: usize,
     ) -> Self {
         let stack = LayerStack {
@@ -164,7 +164,7 @@ impl LayeredState {
             active_layer_block_count: 0,
             active_layer_gas: 0,
             frozen_layer_gas: 0,
-            active_layer: Pending::default(),
+            active_layer: PendingChanges::default(),
             frozen_layer: None,
             cached_checkpoint_state: Arc::new(CachedCheckpointState::new(base, trie_cache_bytes)),
             reverse_diffs: VecDeque::new(),
@@ -191,7 +191,7 @@ impl LayeredState {
 
     /// Replaces the store and all layers by the state in another store. The caller must make sure
     /// that no checkpoint is being written.
-    pub(super) fn replace(&self, store: Arc<StateStore>, base: Base) {
+    pub(super) fn replace(&self, store: Arc<StateStore>, base: CheckpointView) {
         let new_layers = Self::new(store, base, self.trie_cache_bytes);
         let new_store = new_layers.store.into_inner();
         let new_stack = new_layers.layer_stack.into_inner();
@@ -210,7 +210,7 @@ impl LayeredState {
 
     /// Replaces the base by a newer view of the same checkpoint, after index entries or the genesis
     /// state were added to the store.
-    pub(super) fn refresh_base(&self, base: Base) {
+    pub(super) fn refresh_base(&self, base: CheckpointView) {
         let mut stack = self.write();
 
         // The heights differ if a checkpoint was written in the meantime. Do nothing then: the
@@ -247,7 +247,7 @@ impl LayeredState {
     }
 
     /// Returns the state at the last complete checkpoint.
-    pub(super) fn base(&self) -> Arc<Base> {
+    pub(super) fn base(&self) -> Arc<CheckpointView> {
         Arc::clone(self.read().base())
     }
 
@@ -269,7 +269,7 @@ impl LayeredState {
         let stack = self.read();
         OverlaySize {
             blocks: stack.active_layer_block_count,
-            bytes: stack.active_layer.bytes,
+            bytes: stack.active_layer.memory_bytes,
         }
     }
 
@@ -285,12 +285,12 @@ impl LayeredState {
     ) {
         // Prepare as much as possible before taking the lock, which blocks all readers.
         let header = &block.header;
-        let log_terms = LogTerm::of_receipts(receipts);
+        let log_terms = LogSearchTerm::of_receipts(receipts);
         let old_branches = PreviousTrieBranches::take_from(&mut reverse_diff);
-        let reverse = Arc::new(Reverse {
+        let reverse = Arc::new(ReverseDiff {
             height: header.number,
-            timestamp: header.timestamp,
-            diff: reverse_diff,
+            timestamp_secs: header.timestamp,
+            overwritten_values: reverse_diff,
         });
         let has_address_index = self.store().has_addresses();
 
@@ -301,13 +301,13 @@ impl LayeredState {
 
         let active = &mut stack.active_layer;
         active.add(diff);
-        active.remember(Arc::clone(&reverse));
+        active.add_reverse_diff(Arc::clone(&reverse));
         active.index(hash, header.number, &block.transactions, &log_terms);
         if has_address_index {
             active.index_addresses(header.number, &block.transactions);
         }
         if begins_epoch {
-            active.epochs.push(header.number);
+            active.epoch_record_heights.push(header.number);
         }
 
         stack.reverse_diffs.push_back(reverse);
@@ -333,7 +333,7 @@ impl LayeredState {
 
     /// Turns the active layer into the frozen one, and returns it for a checkpoint to write.
     /// Returns `None` if the active layer has no block, or a checkpoint is being written already.
-    pub(super) fn freeze(&self) -> Option<Arc<Pending>> {
+    pub(super) fn freeze(&self) -> Option<Arc<PendingChanges>> {
         let mut stack = self.write();
         if stack.frozen_layer.is_some() || stack.active_layer_block_count == 0 {
             return None;
@@ -348,7 +348,7 @@ impl LayeredState {
     }
 
     /// Drops the frozen layer after it was written, and makes the new checkpoint the base.
-    pub(super) fn finish_checkpoint(&self, base: Base) {
+    pub(super) fn finish_checkpoint(&self, base: CheckpointView) {
         let checkpoint_height = base.height();
         let (previous_base, frozen) = {
             let stack = self.read();
@@ -383,11 +383,14 @@ impl LayeredState {
 
     /// Returns the positions at which a transaction may be. The layers in memory index whole
     /// hashes, but the store may index only prefixes, and so return those of other transactions.
-    pub(super) fn possible_positions(&self, hash: &B256) -> Result<Vec<TxPosition>, StoreError> {
+    pub(super) fn possible_positions(
+        &self,
+        hash: &B256,
+    ) -> Result<Vec<TxPosition>, StateStoreError> {
         let stack = self.read();
         if let Some(position) = stack
             .layers()
-            .find_map(|layer| layer.transactions.get(hash))
+            .find_map(|layer| layer.transaction_positions.get(hash))
         {
             return Ok(vec![*position]);
         }
@@ -398,9 +401,12 @@ impl LayeredState {
     }
 
     /// Returns the height of the block with this hash.
-    pub(super) fn height_of(&self, hash: &B256) -> Result<Option<u64>, StoreError> {
+    pub(super) fn height_of(&self, hash: &B256) -> Result<Option<u64>, StateStoreError> {
         let stack = self.read();
-        if let Some(height) = stack.layers().find_map(|layer| layer.blocks.get(hash)) {
+        if let Some(height) = stack
+            .layers()
+            .find_map(|layer| layer.height_by_block_hash.get(hash))
+        {
             return Ok(Some(*height));
         }
 
@@ -410,12 +416,12 @@ impl LayeredState {
     }
 
     /// Returns the heights of the blocks that begin epochs, in ascending order.
-    pub(super) fn epoch_blocks(&self) -> Result<Vec<u64>, StoreError> {
+    pub(super) fn epoch_blocks(&self) -> Result<Vec<u64>, StateStoreError> {
         let stack = self.read();
         let mut above_base: Vec<u64> = stack
             .layers()
             .rev()
-            .flat_map(|layer| &layer.epochs)
+            .flat_map(|layer| &layer.epoch_record_heights)
             .copied()
             .collect();
         let base = Arc::clone(stack.base());
@@ -429,13 +435,13 @@ impl LayeredState {
     /// Returns the heights in a range whose blocks may hold a log with `term`, in ascending order.
     pub(super) fn blocks_with_logs(
         &self,
-        term: LogTerm,
+        term: LogSearchTerm,
         heights: RangeInclusive<u64>,
-    ) -> Result<Vec<u64>, StoreError> {
+    ) -> Result<Vec<u64>, StateStoreError> {
         let stack = self.read();
         let mut above_base: Vec<u64> = Vec::new();
         for layer in stack.layers().rev() {
-            let in_layer = layer.logs.get(&term).into_iter().flatten();
+            let in_layer = layer.heights_by_log_term.get(&term).into_iter().flatten();
             above_base.extend(in_layer.filter(|height| heights.contains(*height)));
         }
         let base = Arc::clone(stack.base());
@@ -454,9 +460,9 @@ impl LayeredState {
         &self,
         address: &Address,
         range: Range<TxPosition>,
-        order: Order,
+        order: TransactionListOrder,
         max_count: usize,
-    ) -> Result<Option<(u64, Vec<TxPosition>)>, StoreError> {
+    ) -> Result<Option<(u64, Vec<TxPosition>)>, StateStoreError> {
         let stack = self.read();
         let Some(indexed_from) = stack.base().addresses_from() else {
             return Ok(None);
@@ -471,12 +477,12 @@ impl LayeredState {
         drop(stack);
 
         let mut positions = match order {
-            Order::NewestFirst => {
+            TransactionListOrder::NewestFirst => {
                 let remaining = max_count - above_base.len();
                 let in_store = base.transactions_of(address, range, order, remaining)?;
                 [above_base.as_slice(), in_store.as_slice()].concat()
             }
-            Order::OldestFirst => {
+            TransactionListOrder::OldestFirst => {
                 let in_store = base.transactions_of(address, range, order, max_count)?;
                 [in_store, above_base].concat()
             }
@@ -495,15 +501,15 @@ impl LayeredState {
     ) -> Result<Option<CheckpointWithChanges>, StateError> {
         let stack = self.read();
         let base = Arc::clone(stack.base());
-        let mut changes: Vec<Changed> = stack
+        let mut changes: Vec<ChangedKeys> = stack
             .reverse_diffs
             .iter()
             .take_while(|reverse| reverse.height <= height)
-            .map(|reverse| Changed::of(reverse))
+            .map(|reverse| ChangedKeys::of(reverse))
             .collect();
         drop(stack);
 
-        let mut change_count: usize = changes.iter().map(Changed::len).sum();
+        let mut change_count: usize = changes.iter().map(ChangedKeys::len).sum();
         if height < base.height() {
             base.changes(height + 1..=base.height(), &mut |changed| {
                 // Count the block itself too, so that the limit also bounds a run of empty blocks.
@@ -627,7 +633,7 @@ impl FlatState for StateAtHeight {
 
         let base = Arc::clone(&stack.cached_checkpoint_state);
         drop(stack);
-        Overlay::new(&*base, &changes).accounts_from(lo, hi, visit)
+        StateOverlay::new(&*base, &changes).accounts_from(lo, hi, visit)
     }
 
     fn storage_from(
@@ -668,10 +674,10 @@ impl FlatState for StateAtHeight {
             storage: BTreeMap::from([(*account, slots)]),
             ..StateDiff::default()
         };
-        Overlay::new(&*base, &changes).storage_from(account, lo, hi, visit)
+        StateOverlay::new(&*base, &changes).storage_from(account, lo, hi, visit)
     }
 
-    fn branch(&self, key: &BranchKey) -> Result<Option<Arc<Branch>>, StateError> {
+    fn branch(&self, key: &BranchKey) -> Result<Option<Arc<TrieBranch>>, StateError> {
         let stack = self.layers.read();
         let first = stack
             .first_index_above(self.height, &stack.previous_trie_branches)

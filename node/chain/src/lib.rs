@@ -156,7 +156,7 @@ pub use types::{
 };
 
 pub use axolotl_storage::state_store::{
-    LogTerm, MIN_STATE_BLOCKS, Order, ScrubCursor, StateHistory,
+    LogSearchTerm, MIN_STATE_BLOCKS, ScrubCursor, StateHistoryRetention, TransactionListOrder,
 };
 
 use self::shared::SharedChainState;

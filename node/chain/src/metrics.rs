@@ -5,7 +5,7 @@ mod tests;
 
 use std::time::Duration;
 
-use axolotl_metrics::{CALL_BUCKETS, Catalog};
+use axolotl_metrics::{CALL_BUCKETS, MetricCatalog};
 use prometheus_client::metrics::histogram::Histogram;
 
 /// The durations that the chain measures. Clones record into the same histograms.
@@ -28,7 +28,7 @@ impl ChainMetrics {
     }
 
     /// Declares and registers the metrics.
-    pub fn declare(&self, catalog: &mut Catalog<'_>) {
+    pub fn declare(&self, catalog: &mut MetricCatalog<'_>) {
         catalog.histogram(
             "axolotl_chain_checkpoint_seconds",
             &[],

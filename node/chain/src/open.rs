@@ -14,19 +14,19 @@ use std::{
 use alloy_primitives::B256;
 use axolotl_common::{FinalityProof, Hash, Height, Origin};
 use axolotl_ledger::{
-    Block, BlockError, ChainSpec, Cores, ExecutionError, Transaction, Unlimited, failures,
+    Block, BlockError, ChainSpec, Cores, ExecutionError, NoTimeLimit, Transaction, failures,
     state::stored_root,
 };
 use axolotl_storage::{
-    Access,
+    DiskAccess,
     block_log::{
-        BLOCK_LOG_OPTIONS, BlockLog, BlockLogError, BlockLogReport, BlockRecord, RecordFault,
-        raw_transactions,
+        BLOCK_LOG_OPTIONS, BlockLog, BlockLogError, BlockLogOpenReport, BlockRecord,
+        BlockRecordFault, raw_transactions,
     },
     genesis_file::load_genesis,
-    record_log::LogOptions,
-    replaced_state::{Replaced, is_legacy},
-    state_store::{Base, Pending, StateStore, StoreError},
+    record_log::RecordLogOptions,
+    replaced_state::{StoreReplacementReason, is_legacy},
+    state_store::{CheckpointView, PendingChanges, StateStore, StateStoreError},
 };
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
@@ -70,8 +70,8 @@ impl From<StorageError> for OpenFailure {
     }
 }
 
-impl From<StoreError> for OpenFailure {
-    fn from(error: StoreError) -> Self {
+impl From<StateStoreError> for OpenFailure {
+    fn from(error: StateStoreError) -> Self {
         if error.is_damage() {
             Self::NeedsRebuild(UnusableStore::Damaged(error))
         } else {
@@ -98,12 +98,16 @@ pub(super) fn open(
 
     if is_legacy(&store_path)? {
         tracing::info!("migrating the state store by replaying the block log");
-        store_path = set_store_aside(store_path, Replaced::Legacy, options.disk_access_mode)?;
+        store_path = set_store_aside(
+            store_path,
+            StoreReplacementReason::Legacy,
+            options.disk_access_mode,
+        )?;
     }
 
     // While migrating from the legacy store format, always rebuild the state from the block log.
     // State sync is no alternative then, because the peers are migrating their stores too.
-    if Replaced::Legacy.path(&store_path).exists() {
+    if StoreReplacementReason::Legacy.path(&store_path).exists() {
         options.min_blocks_for_state_sync = None;
     }
 
@@ -111,13 +115,16 @@ pub(super) fn open(
         Ok(shared) => shared,
         Err(OpenFailure::Unrecoverable(error)) => return Err(error),
         Err(OpenFailure::NeedsRebuild(why)) => {
-            let old_store_path = Replaced::Unusable.path(&store_path);
+            let old_store_path = StoreReplacementReason::Unusable.path(&store_path);
             tracing::warn!(
                 reason = %why, kept_until_rebuilt = %old_store_path.display(),
                 "the state store is unusable; rebuilding it"
             );
-            let new_store_path =
-                set_store_aside(store_path, Replaced::Unusable, options.disk_access_mode)?;
+            let new_store_path = set_store_aside(
+                store_path,
+                StoreReplacementReason::Unusable,
+                options.disk_access_mode,
+            )?;
             try_open(dir, &new_store_path, &spec, genesis, options, on_progress)
                 .map_err(OpenFailure::after_rebuild)?
         }
@@ -131,15 +138,15 @@ pub(super) fn open(
 /// store stays where it is, and the new one gets another path.
 fn set_store_aside(
     store_path: PathBuf,
-    reason: Replaced,
-    access: Access,
+    reason: StoreReplacementReason,
+    access: DiskAccess,
 ) -> Result<PathBuf, StorageError> {
     match access {
-        Access::ReadWrite => {
+        DiskAccess::ReadWrite => {
             reason.set_aside(&store_path)?;
             Ok(store_path)
         }
-        Access::ReadOnly => Ok(store_path.with_file_name(READ_ONLY_REBUILD_FILE)),
+        DiskAccess::ReadOnly => Ok(store_path.with_file_name(READ_ONLY_REBUILD_FILE)),
     }
 }
 
@@ -160,7 +167,10 @@ pub(super) fn reopen_from_genesis(
     .map_err(OpenFailure::after_rebuild)
 }
 
-pub(super) fn open_store(path: &Path, options: &StorageOptions) -> Result<StateStore, StoreError> {
+pub(super) fn open_store(
+    path: &Path,
+    options: &StorageOptions,
+) -> Result<StateStore, StateStoreError> {
     StateStore::open_as(
         options.disk_access_mode,
         path,
@@ -201,7 +211,7 @@ fn open_with_store(
     options: StorageOptions,
     on_progress: &mut dyn FnMut(ReplayProgress),
 ) -> Result<SharedChainState, OpenFailure> {
-    let (stored_checkpoint, base) = store.base()?;
+    let (stored_checkpoint, base) = store.checkpoint_view()?;
     let is_new_store = stored_checkpoint.is_none();
 
     // A store with saved progress but no checkpoint was interrupted while loading the genesis
@@ -211,17 +221,17 @@ fn open_with_store(
     }
 
     let checkpoint = stored_checkpoint.unwrap_or_else(|| Tip::genesis(spec).checkpoint(spec, 0));
-    let expected_genesis = spec.genesis_hash_block();
-    if checkpoint.genesis != expected_genesis {
+    let expected_genesis = spec.genesis_block_hash();
+    if checkpoint.genesis_hash != expected_genesis {
         return Err(OpenFailure::Unrecoverable(StorageError::OtherChain {
-            found: checkpoint.genesis.to_string(),
+            found: checkpoint.genesis_hash.to_string(),
             expected: expected_genesis.to_string(),
         }));
     }
 
     let checkpoint_height = Height(checkpoint.height());
-    let log_options = LogOptions {
-        segment_bytes: options.block_log_segment_bytes,
+    let log_options = RecordLogOptions {
+        max_segment_bytes: options.block_log_segment_bytes,
         access: options.disk_access_mode,
         ..BLOCK_LOG_OPTIONS
     };
@@ -230,7 +240,7 @@ fn open_with_store(
         log_options,
         spec.origin(),
         checkpoint_height,
-        checkpoint.log_position,
+        checkpoint.block_log_end,
     )
     .map_err(StorageError::from)?;
     log_findings(&log_report);
@@ -266,7 +276,7 @@ fn open_with_store(
         }));
     }
 
-    if log_report.recounted {
+    if log_report.is_oldest_height_inferred {
         oldest::determine_oldest_block(&block_log, &layers, checkpoint_height)?;
     }
     let (checkpoint_proof, lost_heights) = read_checkpoint_proof(&block_log, checkpoint_height)?;
@@ -279,7 +289,7 @@ fn open_with_store(
         layered_state: layers,
         lacks_state: AtomicBool::new(lacks_state),
         block_log_height_at_open: block_log.top(),
-        block_log_scan_offset_at_open: checkpoint.log_position,
+        block_log_scan_offset_at_open: checkpoint.block_log_end,
         highest_discarded_checkpoint: read_discarded_checkpoint(dir)?,
         damage_last_found_at: Mutex::new((!lost_heights.is_empty()).then(Instant::now)),
         are_replaced_stores_deleted: AtomicBool::new(false),
@@ -319,22 +329,22 @@ fn open_with_store(
 }
 
 /// Logs the incomplete, damaged and missing records that opening the block log has found.
-fn log_findings(report: &BlockLogReport) {
-    if let Some(cut) = &report.cut {
+fn log_findings(report: &BlockLogOpenReport) {
+    if let Some(cut) = &report.truncated_tail {
         tracing::warn!(
-            path = %cut.path.display(), position = cut.position, bytes = cut.bytes,
+            path = %cut.segment_path.display(), position = cut.log_position, bytes = cut.length_bytes,
             "truncated an incomplete record at the end of the block log"
         );
     }
 
-    for damage in &report.damage {
+    for damage in &report.damaged_ranges {
         tracing::error!(
-            path = %damage.path.display(), position = damage.position, bytes = damage.bytes,
+            path = %damage.segment_path.display(), position = damage.log_position, bytes = damage.length_bytes,
             "the block log is damaged; fetching the missing blocks from peers"
         );
     }
 
-    for (first, last) in &report.missing {
+    for (first, last) in &report.missing_height_ranges {
         tracing::error!(%first, %last, "these blocks are unreadable in the block log");
     }
 }
@@ -369,8 +379,8 @@ fn write_genesis(
     scratch_dir: &Path,
     spec: &ChainSpec,
     genesis: &GenesisState,
-) -> Result<Base, OpenFailure> {
-    let mut pending = Pending::default();
+) -> Result<CheckpointView, OpenFailure> {
+    let mut pending = PendingChanges::default();
     match genesis {
         GenesisState::Diff(diff) => pending.add(diff.clone()),
         GenesisState::File(path) => {
@@ -389,10 +399,10 @@ fn write_genesis(
     }
 
     let Height(height) = spec.origin().height();
-    pending.index(spec.genesis_hash_block(), height, &[], &BTreeSet::new());
+    pending.index(spec.genesis_block_hash(), height, &[], &BTreeSet::new());
     store.commit(&pending, &Tip::genesis(spec).checkpoint(spec, 0))?;
 
-    let (_, base) = store.base()?;
+    let (_, base) = store.checkpoint_view()?;
     Ok(base)
 }
 
@@ -422,7 +432,7 @@ pub(super) fn build_state(
 fn genesis_block(spec: &ChainSpec) -> StoredBlock {
     StoredBlock {
         block: spec.genesis_block.clone(),
-        hash: spec.genesis_hash_block(),
+        hash: spec.genesis_block_hash(),
         receipts: Vec::new(),
         proof: None,
         receipts_lost: false,
@@ -546,7 +556,7 @@ fn replay_block(
 
     let _tip_guard = shared.tip_lock.write();
     let executed = shared
-        .execute(stored.block, &Unlimited)
+        .execute(stored.block, &NoTimeLimit)
         .map_err(|error| match error {
             ExecutionError::State(error) => error.into(),
             ExecutionError::Invalid(why) => replay_error(why.into()),
@@ -563,7 +573,7 @@ fn replay_block(
     // A block's revert reasons are written to the log after the block itself. So a crash can leave
     // the last block without them.
     let has_lost_failures = height == shared.block_log_height_at_open
-        && failures::are_missing(&stored.receipts)
+        && failures::has_missing_failures(&stored.receipts)
         && shared.block_log.failures(height)?.is_none();
 
     // If receipts or revert reasons are missing, write the block again with the results just
@@ -656,7 +666,7 @@ pub(super) fn decode_stored_block(
     spec: &ChainSpec,
     record: &BlockRecord,
 ) -> Result<StoredBlock, StorageError> {
-    let as_damage = |why: RecordFault| damage_error(record, why);
+    let as_damage = |why: BlockRecordFault| damage_error(record, why);
     let block = decode_block(spec, record).map_err(as_damage)?;
     let receipts = record.receipts().map_err(as_damage)?;
     let hash = block.hash();
@@ -673,7 +683,7 @@ pub(super) fn decode_stored_block(
 
 /// Decodes the block of a record. Uses the stored senders, if there are any, because recovering
 /// them from the signatures is slow.
-fn decode_block(spec: &ChainSpec, record: &BlockRecord) -> Result<Block, RecordFault> {
+fn decode_block(spec: &ChainSpec, record: &BlockRecord) -> Result<Block, BlockRecordFault> {
     let senders = record.senders();
     if senders.is_empty() {
         return Ok(Block::decode(record.block(), spec.chain.id, &|_| None)?);
@@ -687,11 +697,11 @@ fn decode_block(spec: &ChainSpec, record: &BlockRecord) -> Result<Block, RecordF
 }
 
 /// Returns the encoded transactions of a record, which must hold a sender for each or for none.
-pub(super) fn encoded_transactions(record: &BlockRecord) -> Result<Vec<&[u8]>, RecordFault> {
+pub(super) fn encoded_transactions(record: &BlockRecord) -> Result<Vec<&[u8]>, BlockRecordFault> {
     let transactions = raw_transactions(record.block()).map_err(BlockError::from)?;
     let sender_count = record.raw_senders().len();
     if sender_count != 0 && sender_count != transactions.len() {
-        return Err(RecordFault::Senders);
+        return Err(BlockRecordFault::Senders);
     }
     Ok(transactions)
 }
@@ -701,10 +711,10 @@ pub(super) fn matching_proof(
     record: &BlockRecord,
     number: u64,
     hash: B256,
-) -> Result<FinalityProof, RecordFault> {
+) -> Result<FinalityProof, BlockRecordFault> {
     let proof = record.proof()?;
     if number != record.height().0 || proof.block() != Some(Hash(hash.0)) {
-        return Err(RecordFault::Mixed);
+        return Err(BlockRecordFault::Mixed);
     }
     Ok(proof)
 }

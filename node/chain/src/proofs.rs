@@ -8,11 +8,11 @@ use std::sync::Arc;
 use alloy_primitives::{Address, Bytes, U256};
 use axolotl_common::Height;
 use axolotl_ledger::{
-    Account, FlatState, Overlay, StateDiff, StateError,
+    Account, FlatState, StateDiff, StateError, StateOverlay,
     state::{account_key, prove_account, prove_slot, slot_key},
     update_root,
 };
-use axolotl_storage::state_store::{Base, Changed};
+use axolotl_storage::state_store::{ChangedKeys, CheckpointView};
 
 use super::{Chain, StateUnavailable, layers::StateAtHeight};
 
@@ -107,14 +107,14 @@ impl StateAtHeight {
         }
 
         let (base, diff) = self.diff_from_checkpoint(MAX_CHANGES)?;
-        Ok(read(&Overlay::new(&*base, &diff))?)
+        Ok(read(&StateOverlay::new(&*base, &diff))?)
     }
 
     /// Returns the last checkpoint, and the leaves and branches that differ in this state.
     pub(super) fn diff_from_checkpoint(
         &self,
         max_changes: usize,
-    ) -> Result<(Arc<Base>, StateDiff), StateUnavailable> {
+    ) -> Result<(Arc<CheckpointView>, StateDiff), StateUnavailable> {
         let changed = self
             .layers
             .changed_since_checkpoint(self.height, max_changes)?;
@@ -134,7 +134,7 @@ impl StateAtHeight {
     }
 
     /// Adds the changed accounts and slots to `diff`, with the values that they have in this state.
-    fn add_leaves(&self, diff: &mut StateDiff, changed: &Changed) -> Result<(), StateError> {
+    fn add_leaves(&self, diff: &mut StateDiff, changed: &ChangedKeys) -> Result<(), StateError> {
         for account in &changed.accounts {
             if !diff.accounts.contains_key(account) {
                 diff.accounts.insert(*account, self.account(account)?);

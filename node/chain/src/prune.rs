@@ -91,7 +91,7 @@ pub fn prune_blocks(
 /// # Errors
 /// When the block log fails.
 pub fn prune_bytes(chain: &Chain, bytes: u64, lowest_needed: Height) -> Result<(), StorageError> {
-    let sufficient_height = chain.shared.block_log.height_freeing(bytes)?;
+    let sufficient_height = chain.shared.block_log.height_to_free(bytes)?;
     prune_blocks(
         chain,
         MIN_RETAINED_BLOCKS,

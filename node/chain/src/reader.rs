@@ -14,7 +14,7 @@ use axolotl_ledger::{
     failures::{self, Failure},
     receipts::ReceiptOutline,
 };
-use axolotl_storage::block_log::{BlockRecord, RecordFault, split_receipts};
+use axolotl_storage::block_log::{BlockRecord, BlockRecordFault, split_receipts};
 
 use super::{
     Chain, StorageError, StoredBlock,
@@ -254,12 +254,12 @@ struct EncodedBlock {
 
 impl EncodedBlock {
     /// Passes the result of decoding a part through, and notes the block for repair if it failed.
-    fn note_if_damaged<T>(&self, result: Result<T, RecordFault>) -> Result<T, StorageError> {
+    fn note_if_damaged<T>(&self, result: Result<T, BlockRecordFault>) -> Result<T, StorageError> {
         let result = result.map_err(|why| damage_error(&self.block_log_record, why));
         self.chain.shared.note_if_damaged(result)
     }
 
-    fn transaction(&self, index: usize) -> Result<Option<Tx>, RecordFault> {
+    fn transaction(&self, index: usize) -> Result<Option<Tx>, BlockRecordFault> {
         let transactions = encoded_transactions(&self.block_log_record)?;
         let Some(encoded) = transactions.get(index) else {
             return Ok(None);
@@ -272,24 +272,24 @@ impl EncodedBlock {
         Ok(Some(Arc::new(tx)))
     }
 
-    fn encoded_receipts(&self) -> impl Iterator<Item = Result<&[u8], RecordFault>> {
+    fn encoded_receipts(&self) -> impl Iterator<Item = Result<&[u8], BlockRecordFault>> {
         split_receipts(self.block_log_record.encoded_receipts().unwrap_or_default())
     }
 
     /// Returns the receipt at an index, and the number of logs before it in the block.
-    fn receipt(&self, wanted_index: usize) -> Result<Option<(Receipt, u64)>, RecordFault> {
+    fn receipt(&self, wanted_index: usize) -> Result<Option<(Receipt, u64)>, BlockRecordFault> {
         let mut earlier_logs = 0;
         for (index, encoded) in self.encoded_receipts().enumerate() {
             if index == wanted_index {
                 return Ok(Some((Receipt::decode(encoded?)?, earlier_logs)));
             }
-            earlier_logs += ReceiptOutline::read(encoded?)?.logs;
+            earlier_logs += ReceiptOutline::read(encoded?)?.log_count;
         }
         Ok(None)
     }
 
     /// Returns the indexes of the transactions that failed, in ascending order.
-    fn failed_indexes(&self) -> Result<Vec<usize>, RecordFault> {
+    fn failed_indexes(&self) -> Result<Vec<usize>, BlockRecordFault> {
         let mut failed_indexes = Vec::new();
         for (index, encoded) in self.encoded_receipts().enumerate() {
             if !ReceiptOutline::read(encoded?)?.success {
@@ -322,13 +322,13 @@ impl EncodedBlock {
     fn find_in_logs<B>(
         &self,
         mut find: impl FnMut(usize, &[u8], &[Log]) -> Option<B>,
-    ) -> Result<Option<B>, RecordFault> {
+    ) -> Result<Option<B>, BlockRecordFault> {
         let transactions = encoded_transactions(&self.block_log_record)?;
         let with_receipts = transactions.into_iter().zip(self.encoded_receipts());
 
         for (index, (encoded_tx, encoded_receipt)) in with_receipts.enumerate() {
             let encoded_receipt = encoded_receipt?;
-            let has_logs = ReceiptOutline::read(encoded_receipt)?.logs > 0;
+            let has_logs = ReceiptOutline::read(encoded_receipt)?.log_count > 0;
             if !has_logs {
                 continue;
             }

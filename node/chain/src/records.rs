@@ -22,9 +22,9 @@ use axolotl_common::{
     Epoch, EpochRecord, Height, SignedRecord, legacy, membership::MAX_RECORD_BYTES,
     recovery::Ballot,
 };
-use axolotl_files::{At, FileError, read_if_there, remove_if_there, write_atomic};
+use axolotl_files::{At, FileError, read_if_exists, remove_if_exists, write_atomic};
 use axolotl_ledger::block::MAX_ENCODED_BYTES;
-use axolotl_storage::Access;
+use axolotl_storage::DiskAccess;
 use borsh::{BorshDeserialize, BorshSerialize};
 
 use super::{StorageError, error::FatalFault, recovery::StoredRecoveryDraft};
@@ -57,7 +57,7 @@ fn read_checksummed<T>(
     max_bytes: usize,
     decode: fn(&[u8]) -> io::Result<T>,
 ) -> Result<Option<io::Result<T>>, FileError> {
-    let Some(bytes) = read_if_there(path, (max_bytes + HEADER_BYTES) as u64)? else {
+    let Some(bytes) = read_if_exists(path, (max_bytes + HEADER_BYTES) as u64)? else {
         return Ok(None);
     };
 
@@ -92,14 +92,14 @@ pub(super) struct RecoveryRecordStore {
     dir: PathBuf,
     /// The base height and the epoch of each stored record.
     stored_base_heights_and_epochs: BTreeSet<(Height, Epoch)>,
-    disk_access_mode: Access,
+    disk_access_mode: DiskAccess,
     /// Records that were added with read-only access, and so exist only in memory.
     unwritten_records: BTreeMap<Epoch, Arc<SignedRecord>>,
     newest_record: Option<Arc<SignedRecord>>,
 }
 
 impl RecoveryRecordStore {
-    pub(super) fn open(dir: &Path, access: Access) -> Result<Self, StorageError> {
+    pub(super) fn open(dir: &Path, access: DiskAccess) -> Result<Self, StorageError> {
         access.create_dir(dir)?;
         let mut store = Self {
             dir: dir.to_owned(),
@@ -171,8 +171,8 @@ impl RecoveryRecordStore {
     pub(super) fn put(&mut self, signed: &Arc<SignedRecord>) -> Result<(), StorageError> {
         let epoch = signed.record.number;
         match self.disk_access_mode {
-            Access::ReadWrite => write_checksummed(&self.path(epoch), RECORD_MAGIC, &**signed)?,
-            Access::ReadOnly => {
+            DiskAccess::ReadWrite => write_checksummed(&self.path(epoch), RECORD_MAGIC, &**signed)?,
+            DiskAccess::ReadOnly => {
                 self.unwritten_records.insert(epoch, Arc::clone(signed));
             }
         }
@@ -253,11 +253,11 @@ struct RecoveryDraftFile {
 pub(super) struct RecoveryDraftStore {
     path: PathBuf,
     staged_draft: Option<Arc<StoredRecoveryDraft>>,
-    disk_access_mode: Access,
+    disk_access_mode: DiskAccess,
 }
 
 impl RecoveryDraftStore {
-    pub(super) fn open(path: &Path, access: Access) -> Result<Self, StorageError> {
+    pub(super) fn open(path: &Path, access: DiskAccess) -> Result<Self, StorageError> {
         let decode = RecoveryDraftFile::try_from_slice;
         let staged = match read_checksummed(path, STAGED_MAGIC, MAX_STAGED_BYTES, decode)? {
             None => None,
@@ -294,7 +294,7 @@ impl RecoveryDraftStore {
             adopted_block: staged.adopted_block.as_ref().map(|block| block.to_vec()),
         };
         self.disk_access_mode
-            .change(|| write_checksummed(&self.path, STAGED_MAGIC, &file))?;
+            .if_writable(|| write_checksummed(&self.path, STAGED_MAGIC, &file))?;
         self.staged_draft = Some(Arc::new(staged));
         Ok(())
     }
@@ -303,7 +303,7 @@ impl RecoveryDraftStore {
     pub(super) fn clear(&mut self) -> Result<(), StorageError> {
         if self.staged_draft.take().is_some() {
             self.disk_access_mode
-                .change(|| remove_if_there(&self.path))?;
+                .if_writable(|| remove_if_exists(&self.path))?;
         }
         Ok(())
     }

@@ -26,7 +26,7 @@ use axolotl_common::{
         ExecutedAdoptedBlock, RecordValidationError, validate_draft, validate_record,
     },
 };
-use axolotl_ledger::{Block, ExecutedBlock, ExecutionError, Unlimited, read_header};
+use axolotl_ledger::{Block, ExecutedBlock, ExecutionError, NoTimeLimit, read_header};
 
 use super::{
     FatalFault, SharedChainState, StorageError, StoredBlock,
@@ -249,7 +249,7 @@ impl RecoveryRecords<'_> {
         // The block was executed only to validate it. Activating the record executes it again.
         let block = validated
             .executed_adopted_block
-            .map(|executed| executed.bytes);
+            .map(|executed| executed.encoded_block);
         Ok(self
             .shared
             .recovery_draft_store
@@ -301,7 +301,7 @@ impl AdoptedBlockExecution for AdoptedBlockExecutor<'_> {
         let spec = &self.shared.spec;
         let block = Block::decode(block, spec.chain.id, &|_| None).map_err(undecodable)?;
 
-        let result = self.shared.execute(block, &Unlimited);
+        let result = self.shared.execute(block, &NoTimeLimit);
         let executed = result.map_err(|error| match error {
             ExecutionError::Invalid(why) => AdoptedBlockFault::Invalid {
                 detail: why.to_string(),

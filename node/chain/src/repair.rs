@@ -11,7 +11,7 @@ use axolotl_common::{BlockRanges, FinalityProof, Hash, Height};
 use axolotl_ledger::{Block, Receipt, execution::reexecute_block, failures};
 use axolotl_storage::{
     block_log::{BlockLog, encode_receipts},
-    state_store::{LogTerm, ScrubCursor},
+    state_store::{LogSearchTerm, ScrubCursor},
 };
 use tokio::sync::watch;
 
@@ -285,7 +285,7 @@ impl BlockRepairs<'_> {
         if let Some(receipts) = &receipts {
             // If the block was stored without receipts, its event logs are missing from the index
             // that log searches use. Add them now.
-            let logs = LogTerm::of_receipts(receipts.as_slice());
+            let logs = LogSearchTerm::of_receipts(receipts.as_slice());
             if !logs.is_empty() && self.without_receipts().contains(height) {
                 inner.write_store(|store| store.add_logs(height.0, &logs))?;
             }

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use axolotl_common::Height;
-use axolotl_storage::{Access, state_store::Pending};
+use axolotl_storage::{DiskAccess, state_store::PendingChanges};
 
 use crate::{Chain, GenesisState, HistoryVerifier, StorageError, open};
 
@@ -21,7 +21,7 @@ use crate::{Chain, GenesisState, HistoryVerifier, StorageError, open};
 /// Unless access is read-only: a running node must never give up a final block.
 pub fn rewind_chain(chain: Chain, genesis: &GenesisState) -> Result<Chain, StorageError> {
     let shared = &chain.shared;
-    assert_eq!(shared.options.disk_access_mode, Access::ReadOnly);
+    assert_eq!(shared.options.disk_access_mode, DiskAccess::ReadOnly);
 
     let heights_with_state = chain.oldest_state().0..chain.head().height().0;
     let last_readable_height = heights_with_state
@@ -49,11 +49,11 @@ pub fn rewind_chain(chain: Chain, genesis: &GenesisState) -> Result<Chain, Stora
     // Commit the earlier state as a checkpoint. With read-only access, no file is changed.
     let tip = history.0.tip().clone();
     let store = shared.layered_state.store();
-    let mut pending = Pending::default();
+    let mut pending = PendingChanges::default();
     pending.add(diff);
     store.commit(&pending, &tip.checkpoint(&shared.spec, 0))?;
 
-    let (_, base) = store.base()?;
+    let (_, base) = store.checkpoint_view()?;
     shared.layered_state.replace(store, base);
     shared.head.send_replace(Arc::clone(&tip.head));
     shared.set_tip(tip);

@@ -3,7 +3,7 @@
 use alloy_primitives::B256;
 use axolotl_common::{BlockRanges, Height};
 use axolotl_ledger::{Block, block::requests_hash, read_header};
-use axolotl_storage::block_log::{BlockRecord, RecordFault};
+use axolotl_storage::block_log::{BlockRecord, BlockRecordFault};
 
 use super::{
     Chain, StorageError, certificates::StoredProofVerifier, open::decode_stored_block,
@@ -124,7 +124,7 @@ impl BlockLogScrub {
     /// of epoch records, if that store has lost them.
     fn restore_epoch_records(&self, record: &BlockRecord) -> Result<(), StorageError> {
         let inner = &self.chain.shared;
-        let as_damage = |why: RecordFault| damage_error(record, why);
+        let as_damage = |why: BlockRecordFault| damage_error(record, why);
         let header = read_header(record.block()).map_err(|why| as_damage(why.into()))?;
 
         let proof = record.proof().map_err(as_damage)?;

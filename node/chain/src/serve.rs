@@ -13,8 +13,8 @@ use std::{
 };
 
 use axolotl_common::{FinalityProof, Height, SignedRecord};
-use axolotl_ledger::snapshot::{Part, PartLimits, PartRequest, read_part};
-use axolotl_storage::state_store::Base;
+use axolotl_ledger::snapshot::{Part, PartRequest, StatePartLimits, read_part};
+use axolotl_storage::state_store::CheckpointView;
 use borsh::{BorshDeserialize, BorshSerialize};
 
 use super::{Chain, RawBlock, StorageError, priority::at_low_priority};
@@ -139,7 +139,7 @@ pub(super) struct ServedCheckpoints(Vec<ServedCheckpointView>);
 /// The view of one checkpoint, and the times that decide when it expires.
 #[derive(Debug)]
 struct ServedCheckpointView {
-    checkpoint_state: Arc<Base>,
+    checkpoint_state: Arc<CheckpointView>,
     /// The time from which [`SERVED_CHECKPOINT_TTL`] is counted.
     ttl_started_at: Instant,
     /// When any node last asked for this checkpoint.
@@ -160,7 +160,7 @@ pub enum StateSyncPriority {
 
 impl ServedCheckpointView {
     /// Records a request for this checkpoint, and returns the view to answer it from.
-    fn serve(&mut self, requester: StateSyncPriority, now: Instant) -> Arc<Base> {
+    fn serve(&mut self, requester: StateSyncPriority, now: Instant) -> Arc<CheckpointView> {
         self.last_request_at = now;
         if requester == StateSyncPriority::Approved {
             self.last_approved_peer_request_at = Some(now);
@@ -181,7 +181,7 @@ impl ServedCheckpoints {
         height: Height,
         requester: StateSyncPriority,
         now: Instant,
-    ) -> Option<Arc<Base>> {
+    ) -> Option<Arc<CheckpointView>> {
         Some(self.find_view(height)?.serve(requester, now))
     }
 
@@ -192,7 +192,7 @@ impl ServedCheckpoints {
         height: Height,
         requester: StateSyncPriority,
         now: Instant,
-    ) -> Option<Arc<Base>> {
+    ) -> Option<Arc<CheckpointView>> {
         let view = self.find_view(height)?;
         if requester == StateSyncPriority::Approved {
             view.ttl_started_at = now;
@@ -210,10 +210,10 @@ impl ServedCheckpoints {
     /// too many other checkpoints are being served.
     pub(super) fn begin(
         &mut self,
-        newest: &Arc<Base>,
+        newest: &Arc<CheckpointView>,
         requester: StateSyncPriority,
         now: Instant,
-    ) -> Option<Arc<Base>> {
+    ) -> Option<Arc<CheckpointView>> {
         self.expire(now);
 
         // If this checkpoint is already being served, restart its time limit for the new requester.
@@ -322,7 +322,7 @@ fn select_checkpoint(
     resumed_height: Option<Height>,
     requester: StateSyncPriority,
     now: Instant,
-) -> Result<Option<Arc<Base>>, StorageError> {
+) -> Result<Option<Arc<CheckpointView>>, StorageError> {
     let served = &chain.shared.served_checkpoints;
     let resumed_view = resumed_height.and_then(|height| served.lock().at(height, requester, now));
     if resumed_view.is_some() {
@@ -398,7 +398,7 @@ fn await_recent_checkpoint(chain: &Chain) -> Result<(), StorageError> {
 /// Answers a request from the view `base`, and ignores the target height that the request names.
 pub(super) fn serve_from(
     chain: &Chain,
-    base: &Base,
+    base: &CheckpointView,
     request: &SnapshotRequest,
 ) -> Result<Option<SnapshotAnswer>, StorageError> {
     match request {
@@ -445,7 +445,7 @@ pub(super) fn serve_from(
         SnapshotRequest::Part { part, .. } => {
             // Read at low priority, so that on a busy machine the syncing peer waits, not
             // consensus.
-            let contents = at_low_priority(|| read_part(base, part, PartLimits::default()))??;
+            let contents = at_low_priority(|| read_part(base, part, StatePartLimits::default()))??;
             Ok(contents.map(SnapshotAnswer::Part))
         }
     }

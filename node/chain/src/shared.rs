@@ -20,9 +20,9 @@ use axolotl_ledger::{
     TimeLimit, execute_block, failures, receipts::are_receipts_of,
 };
 use axolotl_storage::{
-    block_log::{BlockLog, BlockRecord, NewBlock, RecordFault, decode_receipts},
-    replaced_state::Replaced,
-    state_store::{StateStore, StoreError},
+    block_log::{BlockLog, BlockRecord, BlockRecordFault, BlockToAppend, decode_receipts},
+    replaced_state::StoreReplacementReason,
+    state_store::{StateStore, StateStoreError},
 };
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
@@ -222,7 +222,7 @@ impl SharedChainState {
         proof: &FinalityProof,
     ) -> Result<(), StorageError> {
         let receipts = Some(&executed.receipts[..]);
-        self.log_block(&executed.block, &executed.bytes, proof, receipts)
+        self.log_block(&executed.block, &executed.encoded_block, proof, receipts)
     }
 
     /// Writes a block to the log, with the senders of its transactions.
@@ -234,9 +234,9 @@ impl SharedChainState {
         receipts: Option<&[Receipt]>,
     ) -> Result<(), StorageError> {
         let senders: Vec<_> = block.transactions.iter().map(|tx| tx.sender()).collect();
-        Ok(self.block_log.append(&NewBlock {
+        Ok(self.block_log.append(&BlockToAppend {
             height: Height(block.header.number),
-            block: encoded_block,
+            encoded_block,
             proof,
             receipts,
             senders: &senders,
@@ -255,8 +255,8 @@ impl SharedChainState {
             block,
             hash,
             receipts,
-            diff,
-            reverse,
+            state_diff: diff,
+            reverse_diff: reverse,
             ..
         } = executed;
 
@@ -306,7 +306,7 @@ impl SharedChainState {
     /// Writes to the state store outside of a checkpoint. Readers see the result when this returns.
     pub(super) fn write_store(
         &self,
-        write: impl FnOnce(&StateStore) -> Result<(), StoreError> + Send,
+        write: impl FnOnce(&StateStore) -> Result<(), StateStoreError> + Send,
     ) -> Result<(), StorageError> {
         let store = self.layered_state.store();
 
@@ -318,7 +318,7 @@ impl SharedChainState {
         // Give readers a new view of the store that includes this write. The lock keeps a
         // concurrent checkpoint from replacing that view with one that was taken before the write.
         let _view_order_guard = self.layered_state.lock_view_order();
-        let (_, base) = store.base()?;
+        let (_, base) = store.checkpoint_view()?;
         self.layered_state.refresh_base(base);
         Ok(())
     }
@@ -337,13 +337,13 @@ impl SharedChainState {
 
         let access = self.options.disk_access_mode;
         let store_path = self.dir.join(STATE_FILE);
-        access.change(|| Replaced::Legacy.discard(&store_path))?;
+        access.if_writable(|| StoreReplacementReason::Legacy.discard(&store_path))?;
 
         // Keep a state store that was set aside as unusable until the chain has grown past the
         // blocks found in the log at startup. The log may have lost its last blocks too, and then
         // that store is the only evidence that they existed.
         if head_height > required_height {
-            access.change(|| Replaced::Unusable.discard(&store_path))?;
+            access.if_writable(|| StoreReplacementReason::Unusable.discard(&store_path))?;
             self.are_replaced_stores_deleted
                 .store(true, Ordering::Relaxed);
         }
@@ -364,7 +364,7 @@ impl SharedChainState {
         record: &BlockRecord,
     ) -> Result<StoredBlock, StorageError> {
         let mut stored = decode_stored_block(&self.spec, record)?;
-        if failures::are_missing(&stored.receipts)
+        if failures::has_missing_failures(&stored.receipts)
             && let Some(encoded) = self.block_log.failures(record.height())?
         {
             failures::attach(&mut stored.receipts, &encoded);
@@ -455,7 +455,7 @@ pub(super) fn decode_verified_receipts(
 }
 
 /// Returns the error for a record of the block log that could be read, but has invalid contents.
-pub(super) fn damage_error(record: &BlockRecord, why: RecordFault) -> StorageError {
+pub(super) fn damage_error(record: &BlockRecord, why: BlockRecordFault) -> StorageError {
     StorageError::Damaged {
         height: record.height(),
         block_log_offset: 0,

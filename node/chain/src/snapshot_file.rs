@@ -33,7 +33,7 @@ use axolotl_common::{Height, SignedRecord};
 use axolotl_files::hint;
 use axolotl_ledger::{
     ChainSpec, read_header,
-    snapshot::{Part, PartError, PartRequest, Progress},
+    snapshot::{Part, PartRequest, Progress, StatePartError},
 };
 
 use self::{
@@ -315,8 +315,8 @@ fn transfer(
     }
     let complete_state = state_sink.progress();
     let mut counts = SnapshotTotals {
-        accounts: complete_state.accounts,
-        slots: complete_state.slots,
+        accounts: complete_state.received_accounts,
+        slots: complete_state.received_slots,
         epoch_start_block_count: epoch_block_count,
         older_block_count: 0,
     };
@@ -387,7 +387,7 @@ fn transfer_epoch_blocks(
 
 /// Returns the error for an answer that is of another kind than its request.
 fn wrong_answer_kind() -> SnapshotFileError {
-    SnapshotFileError::Unproven(PartError::Kind.into())
+    SnapshotFileError::Unproven(StatePartError::Kind.into())
 }
 
 /// Verifies a file. Needs no data directory, and reads the file once, sequentially.
@@ -436,7 +436,7 @@ pub fn verify_state(
     spec: &Arc<ChainSpec>,
     file: &mut dyn Read,
 ) -> Result<HistoryVerifier, SnapshotFileError> {
-    let source = RecordReader::new(file, spec.genesis_hash_block())?;
+    let source = RecordReader::new(file, spec.genesis_block_hash())?;
     let mut proven = ProvenEpochs::new(spec);
     let check = SnapshotEpochVerifier::new(spec.clone(), &mut proven);
 
@@ -460,7 +460,7 @@ pub fn read_snapshot_blocks(
     file: &mut dyn Read,
     on_batch: &mut dyn FnMut(Vec<UnverifiedBlock>) -> bool,
 ) -> Result<(), SnapshotFileError> {
-    let mut source = RecordReader::new(file, spec.genesis_hash_block())?;
+    let mut source = RecordReader::new(file, spec.genesis_block_hash())?;
     let (target_block, target_failures) = source.read_target_block()?;
     let mut batch = source.skip_state()?;
 
@@ -502,7 +502,7 @@ fn verify_file(
     spec: &Arc<ChainSpec>,
     file: &mut dyn Read,
 ) -> Result<(SnapshotContents, ProvenEpochs), SnapshotFileError> {
-    let mut source = RecordReader::new(file, spec.genesis_hash_block())?;
+    let mut source = RecordReader::new(file, spec.genesis_block_hash())?;
     let mut proven = ProvenEpochs::new(spec);
     let check = SnapshotEpochVerifier::new(spec.clone(), &mut proven);
 
@@ -571,7 +571,7 @@ impl SnapshotFiles<'_> {
     /// If the file fails the checks of [`verify_snapshot`], or the disk fails. The chain must be
     /// discarded then.
     pub fn import(&self, file: &mut dyn Read) -> Result<SnapshotContents, SnapshotFileError> {
-        let mut source = RecordReader::new(file, self.chain.spec().genesis_hash_block())?;
+        let mut source = RecordReader::new(file, self.chain.spec().genesis_block_hash())?;
         let walk = StateSyncEpochWalk::new(self.chain.clone());
         transfer(&mut source, walk, &mut |_| {})
     }
@@ -581,7 +581,7 @@ impl SnapshotFiles<'_> {
     /// # Errors
     /// As [`Self::import`].
     pub fn import_state(&self, file: &mut dyn Read) -> Result<SnapshotContents, SnapshotFileError> {
-        let source = RecordReader::new(file, self.chain.spec().genesis_hash_block())?;
+        let source = RecordReader::new(file, self.chain.spec().genesis_block_hash())?;
         let walk = StateSyncEpochWalk::new(self.chain.clone());
         transfer(&mut StateOnlySnapshotSource(source), walk, &mut |_| {})
     }

@@ -25,15 +25,17 @@ use std::{
 
 use alloy_primitives::{B256, Bytes};
 use axolotl_common::{Epoch, Height, PublicKey};
-use axolotl_files::{At, remove_if_there, sync_dir};
+use axolotl_files::{At, remove_if_exists, sync_dir};
 use axolotl_ledger::{
     Block, Receipt, failures,
-    snapshot::{Download, Part, PartCheck, PartError, PartRequest, Progress, VerifiedPart},
+    snapshot::{
+        Download, Part, PartRequest, Progress, StatePartCheck, StatePartError, VerifiedStatePart,
+    },
 };
 use axolotl_storage::{
-    Access,
+    DiskAccess,
     block_log::BlockLogError,
-    state_store::{LogTerm, Pending, StateStore},
+    state_store::{LogSearchTerm, PendingChanges, StateStore},
 };
 use borsh::{BorshDeserialize, BorshSerialize};
 
@@ -75,7 +77,7 @@ pub enum StateSyncFault {
     },
     /// A part of the state is invalid. The peer is at fault.
     #[error("invalid state chunk: {0}")]
-    Part(#[from] PartError),
+    Part(#[from] StatePartError),
     /// This node's storage failed.
     #[error(transparent)]
     Storage(#[from] StorageError),
@@ -295,14 +297,14 @@ impl StateSyncDownload {
 
     /// Returns the next request together with the check of its answer, so that the caller can
     /// verify the answer on another thread before it [accepts](Self::accept) it.
-    pub fn next_check(&mut self) -> Option<PartCheck> {
+    pub fn next_check(&mut self) -> Option<StatePartCheck> {
         let request = self.state_download.next_request()?;
         self.state_download.check(&request)
     }
 
     /// Returns a request to the queue, because it got no valid answer.
     pub fn requeue(&mut self, request: PartRequest) {
-        self.state_download.give_back(request);
+        self.state_download.requeue(request);
     }
 
     /// Verifies an answer and accepts it. Ignores an answer to a request that is not open.
@@ -322,8 +324,8 @@ impl StateSyncDownload {
     ///
     /// # Errors
     /// If the disk fails. The download cannot continue then.
-    pub fn accept(&mut self, part: VerifiedPart) -> Result<(), StorageError> {
-        let (_, store_view) = self.writer.store().base()?;
+    pub fn accept(&mut self, part: VerifiedStatePart) -> Result<(), StorageError> {
+        let (_, store_view) = self.writer.store().checkpoint_view()?;
 
         // The callback cannot return an error, so a failed read is saved and returned below.
         let read_error = std::cell::Cell::new(None);
@@ -440,7 +442,7 @@ impl StateSync<'_> {
                 saved.state_download.restart();
                 return Ok((store, saved.state_download));
             }
-            remove_if_there(path)?;
+            remove_if_exists(path)?;
         }
 
         let store = self.open_download_store(path)?;
@@ -518,7 +520,7 @@ impl StateSync<'_> {
         let target_tip = downloaded.finished_epoch_walk.epoch_verifier.tip().clone();
         if height <= local_tip.head.height() || !target_tip.may_descend_from(&local_tip) {
             drop(downloaded.writer);
-            remove_if_there(&downloaded.download_store_path)?;
+            remove_if_exists(&downloaded.download_store_path)?;
             return Ok(false);
         }
 
@@ -544,11 +546,11 @@ impl StateSync<'_> {
 
         // Add what the downloaded state still lacks: the top nodes of the trie, and the index
         // entries for the target block and for the blocks that begin epochs.
-        let mut final_batch = Pending::default();
+        let mut final_batch = PendingChanges::default();
         final_batch.add(downloaded.state_download.finish());
-        final_batch.epochs = downloaded.finished_epoch_walk.epoch_start_heights;
+        final_batch.epoch_record_heights = downloaded.finished_epoch_walk.epoch_start_heights;
         let transactions = &downloaded.target_block.transactions;
-        let logs = LogTerm::of_receipts(receipts.unwrap_or_default());
+        let logs = LogSearchTerm::of_receipts(receipts.unwrap_or_default());
         final_batch.index(new_tip.head.hash, height.0, transactions, &logs);
         if store.has_addresses() {
             final_batch.index_addresses(height.0, transactions);
@@ -562,7 +564,7 @@ impl StateSync<'_> {
         replace_state_file(&self.shared.dir)?;
 
         // Switch the chain in memory to the new store.
-        let (_, base) = store.base()?;
+        let (_, base) = store.checkpoint_view()?;
         self.shared.layered_state.replace(store, base);
         self.shared.mark_state_present();
         checkpointer.note_checkpoint(height.0);
@@ -594,7 +596,7 @@ pub(super) fn finish_adoption(
     let download_path = dir.join(DOWNLOAD_FILE);
     let has_checkpoint = |store: StateStore| {
         store
-            .base()
+            .checkpoint_view()
             .is_ok_and(|(checkpoint, _)| checkpoint.is_some())
     };
 
@@ -605,8 +607,8 @@ pub(super) fn finish_adoption(
         download_path.exists() && open_store(&download_path, options).is_ok_and(has_checkpoint);
     if is_adopted {
         match options.disk_access_mode {
-            Access::ReadWrite => replace_state_file(dir)?,
-            Access::ReadOnly => return Ok(download_path),
+            DiskAccess::ReadWrite => replace_state_file(dir)?,
+            DiskAccess::ReadOnly => return Ok(download_path),
         }
     }
     Ok(dir.join(STATE_FILE))

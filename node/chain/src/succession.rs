@@ -9,7 +9,7 @@ use axolotl_common::{
     CommitCertificate, Epoch, EpochRecord, FinalityProof, Height, SignedRecord, ValidatorSet,
     limits::MAX_RECORDS_AHEAD_BYTES,
 };
-use axolotl_ledger::{read_header, read_planned};
+use axolotl_ledger::{read_header, read_planned_record};
 
 use crate::{Chain, StorageError, epochs::validator_set_of};
 
@@ -187,7 +187,7 @@ impl EpochHistory<'_> {
         let records_below = raw.epoch_records.into_iter().map(Arc::unwrap_or_clone);
         let adopting_record = raw.proof.record().cloned();
         let records = records_below
-            .chain(read_planned(&raw.block))
+            .chain(read_planned_record(&raw.block))
             .chain(adopting_record)
             .collect();
         Ok((records, timestamp))

@@ -21,7 +21,7 @@ use std::{
 
 use alloy_primitives::{Address, B256};
 use axolotl_common::{Epoch, EpochRecord, Height, NodeId, VolumeId, membership::RecordKind};
-use axolotl_ledger::{Block, BlockAttributes, Transaction, Unlimited, block::encode_record};
+use axolotl_ledger::{Block, BlockAttributes, NoTimeLimit, Transaction, block::encode_record};
 
 use self::support::*;
 use crate::*;
@@ -221,7 +221,7 @@ fn replay_stops_at_a_damaged_block_above_the_checkpoint() {
             let certificate = raw.proof.certificate().unwrap().clone();
             let block = Block::decode(&raw.block, CHAIN_ID.into(), &|_| None).unwrap();
             chain
-                .append(chain.execute(block, &Unlimited).unwrap(), certificate)
+                .append(chain.execute(block, &NoTimeLimit).unwrap(), certificate)
                 .unwrap();
             chain.publish().unwrap();
         }
@@ -253,7 +253,7 @@ fn two_nodes_with_different_damaged_blocks_repair_each_other() {
             .remove(0);
         let block =
             axolotl_ledger::Block::decode(&served.block, chain.spec().chain.id, &|_| None).unwrap();
-        let executed = chain.execute(block, &axolotl_ledger::Unlimited).unwrap();
+        let executed = chain.execute(block, &axolotl_ledger::NoTimeLimit).unwrap();
         chain
             .append(executed, served.proof.certificate().unwrap().clone())
             .unwrap();
@@ -341,15 +341,15 @@ fn appending_a_block_that_does_not_extend_the_tip_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let chain = open(dir.path(), options(NEVER));
     let attributes = || BlockAttributes {
-        timestamp: 2_000,
-        builder: validator(),
+        timestamp_secs: 2_000,
+        builder_key: validator(),
         requests: Vec::new(),
     };
     let one = chain
-        .build(attributes(), &mut List(block_txs(1).into()), &Unlimited)
+        .build(attributes(), &mut List(block_txs(1).into()), &NoTimeLimit)
         .unwrap();
     let other = chain
-        .build(attributes(), &mut List(Default::default()), &Unlimited)
+        .build(attributes(), &mut List(Default::default()), &NoTimeLimit)
         .unwrap();
     let (first, second) = (certificate(&one.block), certificate(&other.block));
     chain.append(one.clone(), first.clone()).unwrap();
@@ -411,12 +411,12 @@ fn after_a_failed_write_all_later_writes_return_the_same_fatal_error() {
     grow(&chain, 2);
     chain.shared.block_log.break_writes().unwrap();
     let attributes = BlockAttributes {
-        timestamp: 2_000,
-        builder: validator(),
+        timestamp_secs: 2_000,
+        builder_key: validator(),
         requests: Vec::new(),
     };
     let built = chain
-        .build(attributes, &mut List(block_txs(3).into()), &Unlimited)
+        .build(attributes, &mut List(block_txs(3).into()), &NoTimeLimit)
         .unwrap();
     let certificate = certificate(&built.block);
     let error = chain
@@ -507,7 +507,7 @@ mod timed {
                 let certificate = raw.proof.certificate().unwrap().clone();
                 let block = Block::decode(&raw.block, CHAIN_ID.into(), &|_| None).unwrap();
                 chain
-                    .append(chain.execute(block, &Unlimited).unwrap(), certificate)
+                    .append(chain.execute(block, &NoTimeLimit).unwrap(), certificate)
                     .unwrap();
             }
             chain.publish().unwrap();

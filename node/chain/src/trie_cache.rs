@@ -21,9 +21,9 @@ use alloy_primitives::{B256, Bytes, U256, map::DefaultHashBuilder};
 use alloy_trie::Nibbles;
 use axolotl_ledger::{
     Account, FlatState, StateDiff, StateError,
-    state::{BUCKET_LEAVES, Branch, BranchKey},
+    state::{BUCKET_LEAVES, BranchKey, TrieBranch},
 };
-use axolotl_storage::state_store::Base;
+use axolotl_storage::state_store::CheckpointView;
 use parking_lot::RwLock;
 use quick_cache::{
     Weighter,
@@ -46,7 +46,7 @@ type TrieLeafBucket<V> = Arc<[(B256, V)]>;
 /// What the trie holds under a prefix: a branch, or a bucket of accounts or of storage slots.
 #[derive(Clone)]
 enum CachedTrieNode {
-    Branch(Arc<Branch>),
+    Branch(Arc<TrieBranch>),
     Accounts(TrieLeafBucket<Account>),
     Slots(TrieLeafBucket<U256>),
 }
@@ -121,7 +121,7 @@ struct SharedTrieCache {
 
 /// The state at a checkpoint, read through the cache.
 pub(super) struct CachedCheckpointState {
-    pub(super) checkpoint_state: Arc<Base>,
+    pub(super) checkpoint_state: Arc<CheckpointView>,
     /// This view may use the cache only while the cache is of this generation.
     cache_generation: u64,
     trie_cache: Arc<SharedTrieCache>,
@@ -135,7 +135,7 @@ impl fmt::Debug for CachedCheckpointState {
 
 impl CachedCheckpointState {
     /// Creates a view with an empty cache of at most `max_bytes`.
-    pub(super) fn new(base: Base, max_bytes: usize) -> Self {
+    pub(super) fn new(base: CheckpointView, max_bytes: usize) -> Self {
         let estimated_entries = max_bytes / TYPICAL_ENTRY_BYTES;
         let shared = SharedTrieCache {
             cache_generation: RwLock::new(0),
@@ -155,7 +155,7 @@ impl CachedCheckpointState {
     }
 
     /// Returns another view of the same state, with the same cache.
-    pub(super) fn with_base(&self, base: Base) -> Self {
+    pub(super) fn with_base(&self, base: CheckpointView) -> Self {
         Self {
             checkpoint_state: Arc::new(base),
             cache_generation: self.cache_generation,
@@ -165,7 +165,7 @@ impl CachedCheckpointState {
 
     /// Updates the cache to the next checkpoint, which differs from this one by `diff`, and returns
     /// a view of that checkpoint. Must be called at most once for each checkpoint.
-    pub(super) fn advance_to(&self, base: Base, diff: &StateDiff) -> Self {
+    pub(super) fn advance_to(&self, base: CheckpointView, diff: &StateDiff) -> Self {
         let shared = Arc::clone(&self.trie_cache);
         let generation = self.cache_generation + 1;
 
@@ -217,7 +217,10 @@ impl CachedCheckpointState {
 
         for depth in 0..=MAX_BUCKET_NIBBLES {
             let prefix = path.slice(..depth);
-            let position = BranchKey { account, prefix };
+            let position = BranchKey {
+                storage_trie_account: account,
+                prefix,
+            };
             let Some(cached) = self.with_entries(|entries| entries.get(&position)) else {
                 break;
             };
@@ -236,7 +239,7 @@ impl CachedCheckpointState {
 
             // A child with few leaves is a bucket, so the next step need not look for its branch.
             let child = branch.child(path.get_unchecked(depth));
-            is_known_bucket = child.is_none_or(|child| child.leaves <= BUCKET_LEAVES);
+            is_known_bucket = child.is_none_or(|child| child.leaf_count <= BUCKET_LEAVES);
         }
         Ok(LeafLocation::Store)
     }
@@ -394,7 +397,7 @@ impl FlatState for CachedCheckpointState {
         )
     }
 
-    fn branch(&self, key: &BranchKey) -> Result<Option<Arc<Branch>>, StateError> {
+    fn branch(&self, key: &BranchKey) -> Result<Option<Arc<TrieBranch>>, StateError> {
         match self.get(key) {
             Some(CachedTrieNode::Branch(branch)) => return Ok(Some(branch)),
             // The leaves under this prefix are cached as a list, so there are at most

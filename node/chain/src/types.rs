@@ -8,8 +8,10 @@ use axolotl_common::{
     CommitCertificate, Epoch, FinalityProof, Height, PublicKey, SignedRecord, ValidatorSet,
     membership::MAX_MEMBERS,
 };
-use axolotl_ledger::{Block, ChainSpec, Receipt, StateDiff, read_planned};
-use axolotl_storage::{Access, block_log::BLOCK_LOG_OPTIONS, state_store::StateHistory};
+use axolotl_ledger::{Block, ChainSpec, Receipt, StateDiff, read_planned_record};
+use axolotl_storage::{
+    DiskAccess, block_log::BLOCK_LOG_OPTIONS, state_store::StateHistoryRetention,
+};
 
 use super::epochs::validator_set_of;
 
@@ -35,7 +37,7 @@ const SMALL_BUDGET_BYTES: u64 = 512 << 20;
 #[derive(Clone, Copy, Debug)]
 pub struct StorageOptions {
     /// Whether writes reach the disk.
-    pub disk_access_mode: Access,
+    pub disk_access_mode: DiskAccess,
     /// Number of blocks after which a checkpoint is due.
     pub blocks_per_checkpoint: u64,
     /// Time after the last checkpoint at which the next one is due.
@@ -45,7 +47,7 @@ pub struct StorageOptions {
     /// reaches twice its limit while a checkpoint is being written, publishing waits.
     pub max_overlay_bytes: usize,
     /// How far back the state of blocks is kept.
-    pub state_history: StateHistory,
+    pub state_history: StateHistoryRetention,
     /// Whether to index transactions by the addresses that take part in them. `None` keeps the
     /// store's current setting.
     pub indexes_by_address: Option<bool>,
@@ -69,14 +71,14 @@ pub struct StorageOptions {
 impl Default for StorageOptions {
     fn default() -> Self {
         Self {
-            disk_access_mode: Access::ReadWrite,
+            disk_access_mode: DiskAccess::ReadWrite,
             blocks_per_checkpoint: 1_024,
             checkpoint_interval: Duration::from_secs(30),
             max_overlay_bytes: MIN_OVERLAY_BYTES,
-            state_history: StateHistory::Time(Duration::from_secs(30 * 60)),
+            state_history: StateHistoryRetention::Time(Duration::from_secs(30 * 60)),
             indexes_by_address: None,
             min_blocks_for_state_sync: None,
-            block_log_segment_bytes: BLOCK_LOG_OPTIONS.segment_bytes,
+            block_log_segment_bytes: BLOCK_LOG_OPTIONS.max_segment_bytes,
             block_cache_bytes: MIN_BLOCK_CACHE_BYTES,
             store_cache_bytes: 8 << 20,
             trie_cache_bytes: MIN_TRIE_CACHE_BYTES,
@@ -206,7 +208,7 @@ impl RawBlock {
     pub fn vouching_epoch(&self, spec: &ChainSpec) -> Epoch {
         // If the block contains a record for the next epoch, that epoch's validators may count too.
         // Ignore a record above `MAX_MEMBERS`, because no validator would accept it.
-        match read_planned(&self.block) {
+        match read_planned_record(&self.block) {
             Some(signed) if signed.record.members.len() <= MAX_MEMBERS => {
                 self.vouching_epoch_given(&validator_set_of(spec, &signed.record))
             }

@@ -358,7 +358,7 @@ fn only_the_validator_whose_votes_are_lost_is_considered_silent_by_its_peers() {
 }
 
 #[test]
-fn the_strict_health_check_fails_while_a_seat_waits_for_approval() {
+fn the_strict_health_check_fails_while_adding_a_validator_waits_for_offline_key_approval() {
     for seed in sim::seeds(3) {
         // The seat is never filled, so the run ends at its deadline. A check that passed would have ended it as `green`.
         let (violation, _) = run(sim::fleets::seat_unapproved(seed)).err().unwrap();

@@ -5,7 +5,7 @@ use parking_lot::Mutex;
 use super::*;
 
 #[test]
-fn results_keep_the_order_of_the_items() {
+fn parallel_map_and_join_return_results_in_input_order() {
     let items: Vec<u32> = (0..1_000).collect();
     let doubled: Vec<u32> = items.iter().map(|item| 2 * item).collect();
     for count in [0, 1, 2, 7] {
@@ -17,7 +17,7 @@ fn results_keep_the_order_of_the_items() {
 }
 
 #[test]
-fn jobs_run_side_by_side() {
+fn parallel_map_and_join_run_their_jobs_concurrently() {
     let (sender, receiver) = mpsc::sync_channel(1);
     let receiver = Mutex::new(receiver);
     let deadline = Duration::from_secs(60);
@@ -30,7 +30,7 @@ fn jobs_run_side_by_side() {
 }
 
 #[test]
-fn little_work_gets_few_cores() {
+fn the_number_of_cores_used_grows_with_the_amount_of_work_up_to_the_limit() {
     let cores = |work| Cores::new(4).for_work(work, 10);
     assert_eq!([0, 19, 20, 1_000].map(cores), [1, 1, 2, 4].map(Cores::new));
 }

@@ -31,11 +31,11 @@ use axolotl_chain::Chain;
 use axolotl_common::{PublicKey, limits::MAX_MAX_TRANSACTION_BYTES};
 use axolotl_consensus::BATCH_GAS;
 use axolotl_ledger::{TransactionError, Tx};
-use axolotl_metrics::spans::Spans;
+use axolotl_metrics::spans::SpanCollector;
 use axolotl_network::{
-    Fault, MessageToken, Network, PublishError, limits::MAX_QUEUED_TRANSACTION_BYTES,
+    GossipMessageToken, Network, PeerFault, PublishError, limits::MAX_QUEUED_TRANSACTION_BYTES,
 };
-use axolotl_txpool::{Recovered, SenderState, TxOrigin, TxPool, TxPoolError};
+use axolotl_txpool::{RecoveredJournal, SenderState, TxOrigin, TxPool, TxPoolError};
 use tokio::sync::{Semaphore, mpsc};
 
 use self::early::TxRetryQueue;
@@ -110,13 +110,13 @@ struct PeerTransactionBatch {
     from: PublicKey,
     transactions: Vec<Bytes>,
     /// Identifies the gossip message. `None` if the peer sent the batch directly.
-    gossip_token: Option<MessageToken>,
+    gossip_token: Option<GossipMessageToken>,
     _reservation: InboxReservation,
 }
 
 /// A gossiped batch that added transactions to the pool, and may have to be relayed.
 struct BatchAwaitingRelay {
-    gossip_token: MessageToken,
+    gossip_token: GossipMessageToken,
     queued_at: Instant,
     /// The transactions that the batch added to the pool.
     new_hashes: Vec<B256>,
@@ -135,7 +135,7 @@ pub struct TransactionGossip {
     relay_queue: mpsc::Sender<BatchAwaitingRelay>,
     retry_queue: TxRetryQueue,
     network: Network,
-    tracing_spans: Spans,
+    tracing_spans: SpanCollector,
 }
 
 /// The tasks that process transactions from clients and peers.
@@ -152,7 +152,7 @@ pub fn new(
     chain: Chain,
     txpool: TxPool,
     network: Network,
-    spans: Spans,
+    spans: SpanCollector,
 ) -> (TransactionGossip, TransactionTasks) {
     let (outbox_sender, outbox_receiver) = mpsc::channel(OUTBOX_CAPACITY);
     let (inbox_sender, inbox_receiver) = mpsc::channel(INBOX_CAPACITY);
@@ -197,7 +197,7 @@ impl TransactionGossip {
         &self,
         from: PublicKey,
         batch: Vec<Bytes>,
-        token: Option<MessageToken>,
+        token: Option<GossipMessageToken>,
     ) {
         let batch_bytes = batch.iter().map(|raw| size_of::<Bytes>() + raw.len()).sum();
         let is_queued = self
@@ -247,7 +247,7 @@ impl TransactionGossip {
                 // The transaction seems to wait for an earlier nonce, but a block may have included
                 // that nonce since the account was read. Read the account again, or the transaction
                 // would not become executable until the next block.
-                if !added.executable {
+                if !added.is_executable {
                     self.txpool.advance(&sender, self.sender_state(sender));
                 }
                 self.tracing_spans.pooled(hash.0);
@@ -332,7 +332,8 @@ impl TransactionGossip {
                 if let Some(token) = token {
                     self.network.reject(token);
                 }
-                self.network.report(peer_batch.from, Fault::InvalidMessage);
+                self.network
+                    .report(peer_batch.from, PeerFault::InvalidMessage);
             }
             // A batch that was sent directly is never relayed.
             (PeerBatchOutcome::Added(_) | PeerBatchOutcome::NothingNew, None) => {}
@@ -367,7 +368,7 @@ fn log_send_failure(result: Result<(), PublishError>) {
 
 /// How far blocks had advanced through the pool, in order of arrival, at the last reminder.
 struct TxInclusionProgress {
-    /// The value of [`TxPool::reached`] at that reminder. The pool numbers transactions as they
+    /// The value of [`TxPool::reached_arrival`] at that reminder. The pool numbers transactions as they
     /// arrive, and blocks have skipped the executable ones with lower numbers.
     last_included_arrival_number: u64,
     /// When the pool was last searched for skipped transactions.
@@ -416,13 +417,13 @@ pub struct TxJournalReadmission {
 
 impl TxJournalReadmission {
     /// Adds to the pool the recovered transactions that the current head allows.
-    pub fn begin(chain: &Chain, txpool: &TxPool, recovered: Recovered) -> Self {
-        let Recovered {
+    pub fn begin(chain: &Chain, txpool: &TxPool, recovered: RecoveredJournal) -> Self {
+        let RecoveredJournal {
             transactions,
             interrupted,
-            damaged,
-            torn_bytes,
-            surplus,
+            damaged_record_count: damaged,
+            torn_tail_bytes: torn_bytes,
+            dropped_for_capacity: surplus,
         } = recovered;
         let is_journal_incomplete = damaged + surplus > 0 || torn_bytes > 0;
         if is_journal_incomplete {
@@ -460,7 +461,7 @@ impl TxJournalReadmission {
 
         // Keep the transactions that the pool refused for now in the on-disk journal, so that they
         // survive another restart before they are retried.
-        txpool.set_waiting(readmission.awaiting_newer_head.clone());
+        txpool.set_awaiting_admission(readmission.awaiting_newer_head.clone());
         readmission
     }
 
@@ -475,7 +476,7 @@ impl TxJournalReadmission {
             let account = sender_state(&params, &*state, tx.sender());
             match txpool.add(Arc::clone(&tx), TxOrigin::Returned, account) {
                 Ok(_) | Err(TxPoolError::AlreadyKnown) => self.readmitted.push(tx),
-                Err(error) if error.may_pass() => self.awaiting_newer_head.push(tx),
+                Err(error) if error.is_retryable() => self.awaiting_newer_head.push(tx),
                 Err(error) => {
                     tracing::debug!(
                         hash = %tx.hash(),
@@ -501,7 +502,9 @@ impl TxJournalReadmission {
                 let handle = handle.clone();
                 let retry = tokio::task::spawn_blocking(move || {
                     self.admit_deferred(&handle.chain, &handle.txpool);
-                    handle.txpool.set_waiting(self.awaiting_newer_head.clone());
+                    handle
+                        .txpool
+                        .set_awaiting_admission(self.awaiting_newer_head.clone());
                     self
                 });
                 match retry.await {
@@ -531,7 +534,7 @@ impl TxJournalReadmission {
                 "dropping a journaled transaction: its account cannot pay for it, or the pool is full"
             );
         }
-        handle.txpool.set_waiting(Vec::new());
+        handle.txpool.set_awaiting_admission(Vec::new());
     }
 }
 
@@ -657,10 +660,10 @@ fn batch_interval(count: usize, collection_time: Duration) -> Duration {
 /// Sends the transactions of this node's clients that blocks have skipped to the leader and to the
 /// validator after it.
 fn remind_leaders(handle: &TransactionGossip, progress: &mut TxInclusionProgress) {
-    // The pool numbers transactions in order of arrival, and `reached` is how far blocks have got
+    // The pool numbers transactions in order of arrival, and `reached_arrival` is how far blocks have got
     // in that order. A transaction with a lower number that is still pending was skipped, perhaps
     // because the leader never received it.
-    let reached_arrival = handle.txpool.reached();
+    let reached_arrival = handle.txpool.reached_arrival();
     let skipped_below = if reached_arrival > progress.last_included_arrival_number {
         // Use the value from the previous call, not the current one. The leader receives recent
         // transactions in a different order, so it may well have one that it has not included yet.
@@ -675,7 +678,7 @@ fn remind_leaders(handle: &TransactionGossip, progress: &mut TxInclusionProgress
 
     let skipped = handle
         .txpool
-        .own_before(skipped_below, MAX_REMINDER_TRANSACTIONS);
+        .own_transactions_before(skipped_below, MAX_REMINDER_TRANSACTIONS);
     if skipped.is_empty() {
         return;
     }

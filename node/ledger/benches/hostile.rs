@@ -122,7 +122,7 @@ fn measure(chain: &TestChain, row: &Row) -> Measured {
     let gas = built.block.header.gas_used;
     // Checked as another validator would, from its bytes.
     let mut times = [0.0; RUNS].map(|_| {
-        let block = Block::decode(&built.bytes, chain.spec.chain.id, &|_| None).unwrap();
+        let block = Block::decode(&built.encoded_block, chain.spec.chain.id, &|_| None).unwrap();
         let start = Instant::now();
         chain.execute(block).unwrap();
         start.elapsed().as_secs_f64()

@@ -16,7 +16,7 @@ use std::{
 use alloy_primitives::{B256, Bytes, U256, keccak256};
 use axolotl_ledger::{
     Account, FlatState, MemoryState, StateDiff, StateError,
-    state::{Branch, BranchKey},
+    state::{BranchKey, TrieBranch},
     update_root,
 };
 
@@ -94,11 +94,11 @@ impl FlatState for Contracts {
         self.slots.storage_from(&B256::ZERO, lo, hi, f)
     }
 
-    fn branch(&self, key: &BranchKey) -> Result<Option<Arc<Branch>>, StateError> {
-        match key.account {
+    fn branch(&self, key: &BranchKey) -> Result<Option<Arc<TrieBranch>>, StateError> {
+        match key.storage_trie_account {
             None => self.accounts.branch(key),
             Some(_) => self.slots.branch(&BranchKey {
-                account: Some(B256::ZERO),
+                storage_trie_account: Some(B256::ZERO),
                 prefix: key.prefix,
             }),
         }

@@ -55,7 +55,7 @@ fn main() {
         });
         let block = Block::new(built.block.header.clone(), txs.clone(), Vec::new());
         timed("execute", transfers, || chain.execute(block).unwrap());
-        let mut diff = built.diff.clone();
+        let mut diff = built.state_diff.clone();
         timed("  root alone", transfers, || {
             update_root(&chain.state, &mut diff).unwrap()
         });

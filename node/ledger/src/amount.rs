@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn units_are_understood() {
+    fn amounts_in_wei_gwei_ether_or_hex_parse_to_their_value_in_wei() {
         for (text, expected) in [
             ("0", "0"),
             ("7", "7"),
@@ -199,7 +199,7 @@ mod tests {
         }
 
         #[test]
-        fn any_text_is_read_or_refused(text in ".{0,40}") {
+        fn parsing_arbitrary_text_as_an_amount_never_panics(text in ".{0,40}") {
             let _ = wei(&text);
         }
 

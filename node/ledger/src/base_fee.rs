@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn the_vectors_of_go_ethereum() {
+    fn the_next_base_fee_matches_the_eip_1559_test_vectors_of_go_ethereum() {
         // consensus/misc/eip1559/eip1559_test.go, TestCalcBaseFee
         assert_eq!(
             next(1_000_000_000, 20_000_000, 10_000_000, 1),
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_multiple_bounds_the_fee() {
+    fn the_base_fee_is_capped_at_the_configured_multiple_of_the_minimum_base_fee() {
         for (base_fee, used, floor, multiple, expected) in [
             (800, 30, 800, 1, 800),
             (800, 0, 800, 1, 800),

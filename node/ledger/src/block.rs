@@ -13,7 +13,7 @@ use axolotl_common::{
 use sha2::{Digest, Sha256};
 
 use crate::{
-    parts::Parts,
+    parts::SplitBlock,
     transaction::{Transaction, TransactionError, Tx},
 };
 
@@ -185,8 +185,8 @@ impl Block {
         bytes: &[u8],
         decode: impl FnOnce(&[&[u8]]) -> Result<Vec<Tx>, BlockError>,
     ) -> Result<Self, BlockError> {
-        let parts = Parts::read(bytes)?;
-        let transactions = decode(&parts.transactions)?;
+        let parts = SplitBlock::read(bytes)?;
+        let transactions = decode(&parts.encoded_transactions)?;
         Ok(Self::new(parts.header, transactions, parts.requests))
     }
 

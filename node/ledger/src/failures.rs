@@ -45,7 +45,7 @@ impl Failure {
 }
 
 /// Returns whether the receipt of any failed transaction lacks its [`Failure`].
-pub fn are_missing(receipts: &[Receipt]) -> bool {
+pub fn has_missing_failures(receipts: &[Receipt]) -> bool {
     receipts
         .iter()
         .any(|receipt| !receipt.success && receipt.failure.is_none())

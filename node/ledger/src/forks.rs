@@ -17,7 +17,7 @@ use axolotl_common::{Fork, ForkActivation, ForkSchedule, Height};
 
 use crate::{
     genesis::ChainSpec,
-    rules::Rules,
+    rules::EthereumFork,
     state::{FlatState, StateError, account_key, slot_key},
 };
 
@@ -77,10 +77,14 @@ impl ChainSpec {
     ///
     /// # Errors
     /// When this release does not know the block's fork.
-    pub fn rules_of(&self, header: &Header, schedule: &ForkSchedule) -> Result<Rules, UnknownFork> {
+    pub fn rules_of(
+        &self,
+        header: &Header,
+        schedule: &ForkSchedule,
+    ) -> Result<EthereumFork, UnknownFork> {
         let height = Height(header.number);
         let fork = schedule.at(height);
-        let rules_by_record = Rules::of_fork(fork).ok_or(UnknownFork { fork, height })?;
+        let rules_by_record = EthereumFork::of_fork(fork).ok_or(UnknownFork { fork, height })?;
         Ok(rules_by_record.max(self.rules_at(header.timestamp)))
     }
 }

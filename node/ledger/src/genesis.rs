@@ -31,7 +31,7 @@ pub use self::alloc::{AllocAccount, history_account, read_account, read_address,
 use crate::{
     block::{Block, requests_hash},
     permissions::has_administrator,
-    rules::{ForkFault, Rules, read_schedule},
+    rules::{EthereumFork, ForkConfigFault, read_schedule},
     state::{MemoryState, StateDiff, update_root},
 };
 
@@ -128,7 +128,7 @@ pub enum FieldFault {
     Reserved,
     /// A fork that is unknown or out of place.
     #[error(transparent)]
-    Fork(#[from] ForkFault),
+    Fork(#[from] ForkConfigFault),
     /// The limits allow a block that cannot be stored.
     #[error(transparent)]
     Limits(#[from] UnstorableBlockError),
@@ -158,13 +158,13 @@ pub struct ChainSpec {
     /// The genesis document.
     pub genesis: GenesisDocument,
     /// What receipt proofs show of the document. Needed only if `genesis` lacks its accounts.
-    pub excerpt: Option<GenesisExcerpt>,
+    pub genesis_excerpt: Option<GenesisExcerpt>,
     /// The initial gas limit of a block.
-    pub gas_limit: u64,
+    pub initial_gas_limit: u64,
     /// The initial floor of the base fee, in wei per gas.
-    pub base_fee_floor: u64,
+    pub initial_base_fee_floor: u64,
     /// The initial size limit of an encoded block, not counting the epoch record that it may carry.
-    pub max_block_bytes: usize,
+    pub initial_max_block_bytes: usize,
     /// The limit on the bytes of logs in a block ([`crate::receipts::log_bytes`]). It is `None` on
     /// chains created by earlier releases.
     pub max_log_bytes: Option<u64>,
@@ -172,7 +172,7 @@ pub struct ChainSpec {
     /// Osaka.
     pub osaka_time: Option<u64>,
     /// Whether a transaction may lack a chain id (EIP-155).
-    pub allows_unprotected: bool,
+    pub allows_unprotected_txs: bool,
     /// Whether senders and deployers need a role from block 0 on ([`crate::permissions`]).
     pub has_permissions: bool,
     /// The keys that may sign epoch records. If there are none, no block ever carries a record.
@@ -188,7 +188,7 @@ impl ChainSpec {
     /// # Errors
     /// When fields are missing or wrong; the error lists all of them.
     pub fn from_document(doc: GenesisDocument) -> Result<(Arc<Self>, StateDiff), GenesisError> {
-        Self::read(doc, FaultCollector::default())
+        Self::read(doc, GenesisFaultCollector::default())
     }
 
     /// Works like [`Self::from_document`], but for an existing chain, which cannot correct its
@@ -199,7 +199,7 @@ impl ChainSpec {
     /// # Errors
     /// When fields are missing or wrong; the error lists all of them.
     pub fn of_existing_chain(doc: GenesisDocument) -> Result<(Arc<Self>, StateDiff), GenesisError> {
-        let faults = FaultCollector::of_existing_chain(&doc);
+        let faults = GenesisFaultCollector::of_existing_chain(&doc);
         Self::read(doc, faults)
     }
 
@@ -208,16 +208,16 @@ impl ChainSpec {
     /// # Errors
     /// When fields are missing or wrong; the error lists all of them.
     pub fn check_new(doc: &GenesisDocument) -> Result<(), GenesisError> {
-        let mut faults = FaultCollector::default();
-        BlockFields::read(doc, &mut faults);
+        let mut faults = GenesisFaultCollector::default();
+        GenesisBlockFields::read(doc, &mut faults);
         faults.into_result()
     }
 
     fn read(
         doc: GenesisDocument,
-        mut faults: FaultCollector,
+        mut faults: GenesisFaultCollector,
     ) -> Result<(Arc<Self>, StateDiff), GenesisError> {
-        let fields = BlockFields::read(&doc, &mut faults);
+        let fields = GenesisBlockFields::read(&doc, &mut faults);
         let mut state = alloc::read(doc.value(), &mut faults);
 
         if doc.axolotl().requires_account_roles && !has_administrator(&state) {
@@ -251,40 +251,41 @@ impl ChainSpec {
         doc: GenesisDocument,
         state_root: B256,
     ) -> Result<Arc<Self>, GenesisError> {
-        let mut faults = FaultCollector::of_existing_chain(&doc);
-        let fields = BlockFields::read(&doc, &mut faults);
+        let mut faults = GenesisFaultCollector::of_existing_chain(&doc);
+        let fields = GenesisBlockFields::read(&doc, &mut faults);
         faults.into_result()?;
         Ok(Arc::new(Self::new(doc, fields, state_root)))
     }
 
-    fn new(doc: GenesisDocument, fields: BlockFields, state_root: B256) -> Self {
-        let BlockFields {
+    fn new(doc: GenesisDocument, fields: GenesisBlockFields, state_root: B256) -> Self {
+        let GenesisBlockFields {
             mut header,
             osaka_time,
         } = fields;
         header.state_root = state_root;
         Self {
             chain: doc.chain(),
-            gas_limit: header.gas_limit,
-            base_fee_floor: doc.axolotl().base_fee_floor,
-            max_block_bytes: usize::try_from(doc.axolotl().max_block_bytes).unwrap_or(usize::MAX),
+            initial_gas_limit: header.gas_limit,
+            initial_base_fee_floor: doc.axolotl().base_fee_floor,
+            initial_max_block_bytes: usize::try_from(doc.axolotl().max_block_bytes)
+                .unwrap_or(usize::MAX),
             max_log_bytes: doc.axolotl().max_log_bytes_per_block,
             osaka_time,
-            allows_unprotected: doc.axolotl().allows_unprotected_transactions,
+            allows_unprotected_txs: doc.axolotl().allows_unprotected_transactions,
             has_permissions: doc.axolotl().requires_account_roles,
             authorities: doc.axolotl().authorities(),
             genesis_block: Block::new(header, Vec::new(), Vec::new()),
             genesis: doc,
-            excerpt: None,
+            genesis_excerpt: None,
         }
     }
 
     /// Returns the parameters that the chain begins with.
     pub fn genesis_params(&self) -> ChainParams {
         ChainParams {
-            gas_limit: self.gas_limit,
-            base_fee_floor: self.base_fee_floor,
-            max_block_bytes: self.max_block_bytes as u64,
+            gas_limit: self.initial_gas_limit,
+            base_fee_floor: self.initial_base_fee_floor,
+            max_block_bytes: self.initial_max_block_bytes as u64,
             requires_account_roles: self.has_permissions,
             ..ChainParams::of_genesis(&self.genesis)
         }
@@ -295,23 +296,23 @@ impl ChainSpec {
     pub fn block_bytes_ceiling(&self) -> u64 {
         match self.authorities.first_authority_key {
             Some(_) => MAX_MAX_BLOCK_BYTES,
-            None => self.max_block_bytes as u64,
+            None => self.initial_max_block_bytes as u64,
         }
     }
 
     /// Returns the rules that the genesis schedules for a block with this timestamp.
-    pub fn rules_at(&self, timestamp: u64) -> Rules {
+    pub fn rules_at(&self, timestamp: u64) -> EthereumFork {
         match self.osaka_time {
-            Some(osaka_time) if timestamp >= osaka_time => Rules::Osaka,
-            _ => Rules::Prague,
+            Some(osaka_time) if timestamp >= osaka_time => EthereumFork::Osaka,
+            _ => EthereumFork::Prague,
         }
     }
 
     /// Returns the bounds of a block's size.
     pub fn block_limits(&self) -> BlockLimits {
         BlockLimits {
-            gas_limit: self.gas_limit,
-            max_block_bytes: self.max_block_bytes as u64,
+            gas_limit: self.initial_gas_limit,
+            max_block_bytes: self.initial_max_block_bytes as u64,
             max_log_bytes_per_block: self.max_log_bytes,
         }
     }
@@ -327,21 +328,21 @@ impl ChainSpec {
     }
 
     /// Returns the hash of the genesis block.
-    pub fn genesis_hash_block(&self) -> B256 {
+    pub fn genesis_block_hash(&self) -> B256 {
         self.genesis_block.hash()
     }
 }
 
 /// The fields of a genesis document other than its accounts and its `axolotl` object.
-struct BlockFields {
+struct GenesisBlockFields {
     /// The header of block 0, without its state root.
     header: Header,
     osaka_time: Option<u64>,
 }
 
-impl BlockFields {
+impl GenesisBlockFields {
     /// Reads the fields. An invalid field is added to `faults`, and gets its default value.
-    fn read(doc: &GenesisDocument, faults: &mut FaultCollector) -> Self {
+    fn read(doc: &GenesisDocument, faults: &mut GenesisFaultCollector) -> Self {
         let root = doc.value();
         for (field, value) in root.as_object().into_iter().flatten() {
             if check_numbers(value).is_err() {
@@ -429,7 +430,7 @@ impl BlockFields {
 }
 
 /// Reads `parentHash`, which is zero exactly if the chain begins at height 0.
-fn read_parent(doc: &GenesisDocument, faults: &mut FaultCollector) -> B256 {
+fn read_parent(doc: &GenesisDocument, faults: &mut GenesisFaultCollector) -> B256 {
     let root = doc.value();
     if doc.origin().is_zero() {
         let parent = faults.optional(root, "parentHash", number_of);
@@ -449,38 +450,38 @@ fn read_parent(doc: &GenesisDocument, faults: &mut FaultCollector) -> B256 {
 
 /// The faults found so far.
 #[derive(Default)]
-struct FaultCollector {
-    found: Vec<GenesisFault>,
+struct GenesisFaultCollector {
+    faults: Vec<GenesisFault>,
     /// Whether the document is the genesis of an existing chain from release 0.1.
-    is_legacy: bool,
+    is_legacy_genesis: bool,
 }
 
-impl FaultCollector {
+impl GenesisFaultCollector {
     fn of_existing_chain(doc: &GenesisDocument) -> Self {
         Self {
-            found: Vec::new(),
-            is_legacy: doc.is_legacy(),
+            faults: Vec::new(),
+            is_legacy_genesis: doc.is_legacy(),
         }
     }
 
     /// Adds a fault that release 0.1 tolerated, unless the chain was created by that release.
     fn add_unless_legacy(&mut self, field: impl Into<String>, why: impl Into<FieldFault>) {
-        if !self.is_legacy {
+        if !self.is_legacy_genesis {
             self.add(field, why);
         }
     }
 
     /// Returns the faults, if there are any.
     fn into_result(self) -> Result<(), GenesisError> {
-        if self.found.is_empty() {
+        if self.faults.is_empty() {
             Ok(())
         } else {
-            Err(GenesisError(self.found))
+            Err(GenesisError(self.faults))
         }
     }
 
     fn add(&mut self, field: impl Into<String>, why: impl Into<FieldFault>) {
-        self.found.push(GenesisFault {
+        self.faults.push(GenesisFault {
             field: field.into(),
             why: why.into(),
         });

@@ -13,7 +13,7 @@
 //! - `mixHash` (PREVRANDAO) is derived from parent hash and number: it is not random.
 //! - Blob transactions are refused, and there are no withdrawals.
 //! - Transactions without a chain id are valid where the genesis says so
-//!   ([`ChainSpec::allows_unprotected`]).
+//!   ([`ChainSpec::allows_unprotected_txs`]).
 //! - Senders and deployers need a role where the genesis says so ([`permissions`]).
 //! - The chain limits the bytes of logs in a block ([`ChainSpec::max_log_bytes`]).
 //! - The only EIP-7685 request is an epoch record of Axolotl ([`block::RECORD_REQUEST_TYPE`]).
@@ -46,26 +46,27 @@ pub use axolotl_cores::Cores;
 pub use base_fee::next_base_fee;
 pub use block::{Block, BlockError};
 pub use execution::{
-    BlockAttributes, CallError, CallOutcome, CallRequest, DueRecord, ExecutedBlock, ExecutionError,
-    Governance, InvalidBlock, MAX_ROOT_TIME_PER_KEY, MAX_TRANSACTION_TIME, PartialBlock, Replay,
-    RequestFault, Simulated, SimulatedBlock, SimulatedCall, Simulation, SimulationError,
-    SkipReason, StateOverride, StateOverrides, StepSink, TimeLimit, TraceError, TraceLimits,
-    TraceMemory, TxSource, Unlimited, build_block, call, create_access_list, estimate_gas,
-    execute_block, precompiles, simulate, trace_call, unsigned,
+    BlockAttributes, BlockMembership, BlockReplay, BlockRequestFault, BlockToSimulate, CallError,
+    CallOutcome, CallRequest, DueEpochRecord, ExecutedBlock, ExecutionError, InvalidBlock,
+    MAX_ROOT_TIME_PER_KEY, MAX_TRANSACTION_TIME, NoTimeLimit, PartialBlock, SenderSkipReason,
+    SimulatedBlockResult, SimulatedCallResult, SimulationContext, SimulationError, StateOverride,
+    StateOverrides, StepSink, TimeLimit, TraceError, TraceLimits, TraceMemory, TxSource,
+    build_block, call, create_access_list, estimate_gas, execute_block, precompiles, simulate,
+    trace_call, unsigned_transaction,
 };
 pub use forks::{UnknownFork, fork_schedule};
 pub use genesis::{ChainSpec, FieldFault, GenesisError};
 pub use params::params_schedule;
-pub use parts::{peek_header, read_header, read_planned};
-pub use permissions::Role;
+pub use parts::{peek_header, read_header, read_planned_record};
+pub use permissions::AccountRole;
 pub use receipts::Receipt;
-pub use rules::{ForkFault, Rules};
+pub use rules::{EthereumFork, ForkConfigFault};
 pub use state::{
-    Account, FlatState, MemoryState, Overlay, StateDiff, StateError, state_root_from_scratch,
+    Account, FlatState, MemoryState, StateDiff, StateError, StateOverlay, state_root_from_scratch,
     update_root,
 };
 pub use template::{
-    ACCOUNT_FIELDS, Finding, Issue, StreamedAlloc, TemplateError, TemplateFile, findings_in,
-    is_restriction, review_accounts,
+    ACCOUNT_FIELDS, GenesisFieldIssue, GenesisFinding, StreamedAllocSummary, TemplateError,
+    TemplateFile, findings_in, is_restriction, review_accounts,
 };
 pub use transaction::{Transaction, TransactionError, Tx};

@@ -180,21 +180,21 @@ pub(crate) fn to_slots(schedule: &ParamsSchedule) -> impl Iterator<Item = (U256,
 /// Returns the maximum size of an encoded block including an epoch record. `max_block_bytes` is the
 /// limit without a record.
 pub fn max_encoded_bytes(max_block_bytes: u64) -> usize {
-    bytes(max_block_bytes).saturating_add(MAX_RECORD_BYTES + RLP_HEAD_BYTES)
+    saturating_usize(max_block_bytes).saturating_add(MAX_RECORD_BYTES + RLP_HEAD_BYTES)
 }
 
 /// Returns the number of bytes that a block has for its encoded transactions.
 pub fn max_transactions_bytes(params: &ChainParams) -> usize {
-    bytes(params.max_block_bytes).saturating_sub(MAX_FRAME_BYTES)
+    saturating_usize(params.max_block_bytes).saturating_sub(MAX_FRAME_BYTES)
 }
 
 /// Returns the maximum size of initcode, in bytes (EIP-3860).
 pub(crate) fn max_initcode_bytes(params: &ChainParams) -> usize {
-    bytes(params.max_code_bytes).saturating_mul(2)
+    saturating_usize(params.max_code_bytes).saturating_mul(2)
 }
 
 /// Converts a size limit to `usize`, saturating.
-pub fn bytes(limit: u64) -> usize {
+pub fn saturating_usize(limit: u64) -> usize {
     usize::try_from(limit).unwrap_or(usize::MAX)
 }
 
@@ -214,7 +214,7 @@ pub enum AddressFault {
 ///
 /// # Errors
 /// When the text is not an address, or its checksum is wrong.
-pub fn typed_address(text: &str) -> Result<AccountAddress, AddressFault> {
+pub fn parse_checksummed_address(text: &str) -> Result<AccountAddress, AddressFault> {
     let address = crate::genesis::read_address(text).map_err(|_| AddressFault::Form)?;
     let digits = &text[text.len() - 40..];
 

@@ -11,15 +11,15 @@ use crate::block::{
 };
 
 /// An encoded block, split into its header, transactions and requests.
-pub(crate) struct Parts<'a> {
+pub(crate) struct SplitBlock<'a> {
     pub(crate) header: Header,
     /// EIP-2718 encodings.
-    pub(crate) transactions: Vec<&'a [u8]>,
+    pub(crate) encoded_transactions: Vec<&'a [u8]>,
     /// EIP-7685 requests.
     pub(crate) requests: Vec<Bytes>,
 }
 
-impl<'a> Parts<'a> {
+impl<'a> SplitBlock<'a> {
     /// Splits bytes that must hold exactly one block.
     pub(crate) fn read(bytes: &'a [u8]) -> Result<Self, BlockError> {
         if bytes.len() > MAX_ENCODED_BYTES {
@@ -68,7 +68,7 @@ impl<'a> Parts<'a> {
         }
         Ok(Self {
             header,
-            transactions,
+            encoded_transactions: transactions,
             requests,
         })
     }
@@ -81,9 +81,9 @@ impl<'a> Parts<'a> {
 /// # Errors
 /// When the bytes are not exactly one block, or the header commits to another body.
 pub fn read_header(bytes: &[u8]) -> Result<Header, BlockError> {
-    let parts = Parts::read(bytes)?;
+    let parts = SplitBlock::read(bytes)?;
     let commits_to_body = parts.header.transactions_root
-        == ordered_trie_root_encoded(&parts.transactions)
+        == ordered_trie_root_encoded(&parts.encoded_transactions)
         && parts.header.requests_hash.unwrap_or(EMPTY_REQUESTS_HASH)
             == requests_hash(&parts.requests);
     if commits_to_body {
@@ -99,12 +99,12 @@ pub fn read_header(bytes: &[u8]) -> Result<Header, BlockError> {
 /// # Errors
 /// When the bytes are not exactly one block.
 pub fn peek_header(bytes: &[u8]) -> Result<Header, BlockError> {
-    Ok(Parts::read(bytes)?.header)
+    Ok(SplitBlock::read(bytes)?.header)
 }
 
 /// Returns the planned record that an encoded block carries, without executing the block.
-pub fn read_planned(bytes: &[u8]) -> Option<axolotl_common::SignedRecord> {
-    let parts = Parts::read(bytes).ok()?;
+pub fn read_planned_record(bytes: &[u8]) -> Option<axolotl_common::SignedRecord> {
+    let parts = SplitBlock::read(bytes).ok()?;
     parts
         .requests
         .iter()

@@ -1,7 +1,7 @@
 //! Who may send transactions, and who may create contracts.
 //!
 //! If the genesis (`axolotl.permissions`) or an epoch record turns permissions on, a contract at
-//! [`PERMISSIONS_ADDRESS`] holds a [`Role`] for each account, in the slot whose number is the
+//! [`PERMISSIONS_ADDRESS`] holds a [`AccountRole`] for each account, in the slot whose number is the
 //! account's address. The ledger reads that storage and never calls the contract. This costs one or
 //! two reads per transaction, and none on chains without permissions. The roles are part of the
 //! state, so replays, state sync and restored snapshots need no special handling.
@@ -66,7 +66,7 @@ const CODE: &str = concat!(
 /// What an account may do. Each role includes those before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
-pub enum Role {
+pub enum AccountRole {
     /// Nothing: its transactions are refused.
     Nobody = 0,
     /// Send transactions that create no contract.
@@ -78,7 +78,7 @@ pub enum Role {
     Administrator = 3,
 }
 
-impl Role {
+impl AccountRole {
     /// Returns the role that a slot of the contract holds.
     fn of_slot(value: U256) -> Self {
         match value.saturating_to::<u8>() {
@@ -109,7 +109,7 @@ impl Role {
         Ok(own_role.max(minimum_role))
     }
 
-    /// Returns the role of an account in a state; [`Role::default`] on a chain without permissions.
+    /// Returns the role of an account in a state; [`AccountRole::default`] on a chain without permissions.
     ///
     /// # Errors
     /// When the store fails.
@@ -145,8 +145,9 @@ impl Role {
 /// When the store fails.
 pub fn administrators_are_replaceable(state: &dyn FlatState) -> Result<bool, StateError> {
     let read = |slot| state.storage(&account_key(&PERMISSIONS_ADDRESS), &slot_key(&slot));
-    let contract_role = Role::of_slot(read(U256::from_be_slice(PERMISSIONS_ADDRESS.as_slice()))?);
-    Ok(contract_role == Role::Administrator || !read(REPLACEABLE_SLOT)?.is_zero())
+    let contract_role =
+        AccountRole::of_slot(read(U256::from_be_slice(PERMISSIONS_ADDRESS.as_slice()))?);
+    Ok(contract_role == AccountRole::Administrator || !read(REPLACEABLE_SLOT)?.is_zero())
 }
 
 /// Returns the code of the contract.
@@ -157,7 +158,7 @@ pub fn permissions_code() -> Bytes {
 /// Returns whether a slot, given by its hashed key, makes an account an administrator. The zero
 /// address never counts as an administrator.
 pub fn is_administrator(slot: &B256, value: U256) -> bool {
-    Role::of_slot(value) == Role::Administrator && *slot != slot_key(&U256::ZERO)
+    AccountRole::of_slot(value) == AccountRole::Administrator && *slot != slot_key(&U256::ZERO)
 }
 
 /// Returns whether the state of block 0 names an administrator.

@@ -52,7 +52,7 @@ pub struct ReceiptOutline {
     /// See [`Receipt::success`].
     pub success: bool,
     /// Number of logs.
-    pub logs: u64,
+    pub log_count: u64,
 }
 
 impl ReceiptOutline {
@@ -77,7 +77,10 @@ impl ReceiptOutline {
             RlpHeader::decode_bytes(&mut list, true)?;
             logs += 1;
         }
-        Ok(Self { success, logs })
+        Ok(Self {
+            success,
+            log_count: logs,
+        })
     }
 }
 

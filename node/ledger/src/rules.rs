@@ -47,14 +47,14 @@ const UNSUPPORTED_TREE_SWITCHES: [&str; 2] = ["enableVerkleAtGenesis", "enableUB
 
 /// The rules of Ethereum that a block follows, older ones first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Rules {
+pub enum EthereumFork {
     /// The rules of every chain from block 0 on.
     Prague,
     /// EIP-7823 and 7883 (MODEXP), 7825 (gas cap of a transaction), 7939 (CLZ), 7951 (P-256).
     Osaka,
 }
 
-impl Rules {
+impl EthereumFork {
     /// Returns the largest gas limit of a transaction, if there is such a bound (EIP-7825).
     pub fn transaction_gas_cap(self) -> Option<u64> {
         (self >= Self::Osaka).then_some(TRANSACTION_GAS_CAP)
@@ -88,7 +88,7 @@ impl Rules {
 
 /// A fault of a field in `config`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ForkFault {
+pub enum ForkConfigFault {
     /// The value is not a number, although geth expects one.
     #[error("expected a whole number, as geth writes it")]
     NotANumber,
@@ -144,7 +144,7 @@ pub(crate) fn read_schedule(
     config: &Value,
     genesis_time: u64,
     has_log_limit: bool,
-) -> (Option<u64>, Vec<(String, ForkFault)>) {
+) -> (Option<u64>, Vec<(String, ForkConfigFault)>) {
     let mut faults = Vec::new();
     let Some(config) = config.as_object() else {
         return (None, faults);
@@ -165,26 +165,28 @@ pub(crate) fn read_schedule(
             }
             let limit = if is_older_time { genesis_time } else { 0 };
             match value.as_u64() {
-                None => add_fault(ForkFault::NotANumber),
-                Some(found) if found > limit => add_fault(ForkFault::AfterGenesis { found, limit }),
+                None => add_fault(ForkConfigFault::NotANumber),
+                Some(found) if found > limit => {
+                    add_fault(ForkConfigFault::AfterGenesis { found, limit })
+                }
                 Some(found) if field == "pragueTime" => prague_time = Some(found),
                 Some(_) => {}
             }
         } else if field == OSAKA_TIME {
             match value.as_u64() {
-                None => add_fault(ForkFault::NotANumber),
-                Some(_) if !has_log_limit => add_fault(ForkFault::NeedsLogLimit),
+                None => add_fault(ForkConfigFault::NotANumber),
+                Some(_) if !has_log_limit => add_fault(ForkConfigFault::NeedsLogLimit),
                 found => osaka_time = found,
             }
         } else if is_unknown_fork(field, value) {
-            add_fault(ForkFault::Unknown);
+            add_fault(ForkConfigFault::Unknown);
         }
     }
 
     if let (Some(found), Some(limit)) = (osaka_time, prague_time)
         && found < limit
     {
-        let fault = ForkFault::Order {
+        let fault = ForkConfigFault::Order {
             found,
             earlier: "config.pragueTime",
             limit,

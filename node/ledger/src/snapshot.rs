@@ -9,7 +9,7 @@
 //!
 //! [`read_part`] is the server side, and [`Download`] is the client side. A download is pure, and
 //! small enough to be stored between two parts, so that it resumes after a crash. The hashing is in
-//! [`PartCheck`], which runs on any thread.
+//! [`StatePartCheck`], which runs on any thread.
 //!
 //! The copy consists of the flat state and the branches of the tries ([`crate::state::Branch`]).
 //! Only the upper branches are assembled at the end ([`Download::finish`]), because a branch node
@@ -25,22 +25,22 @@ use borsh::{BorshDeserialize, BorshSerialize};
 
 pub use download::{Download, Progress};
 pub use serve::read_part;
-pub use verify::{PartCheck, PartError, VerifiedPart};
+pub use verify::{StatePartCheck, StatePartError, VerifiedStatePart};
 
 /// Bounds of one part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PartLimits {
+pub struct StatePartLimits {
     /// A prefix with more leaves is answered by its branch node.
-    pub leaves: u64,
+    pub max_leaves: u64,
     /// The bytes of storage that are sent along with accounts. Further storage is requested
     /// separately.
-    pub storage_bytes: usize,
+    pub max_storage_bytes: usize,
     /// The limit on the bytes of code in a part. At least one code is sent, and those that do not
     /// fit are requested again.
-    pub code_bytes: usize,
+    pub max_code_bytes: usize,
 }
 
-impl PartLimits {
+impl StatePartLimits {
     /// The maximum number of leaves in a part. An account takes 33 to 150 bytes, so a part has at
     /// most 2.5 MB, and typically half a megabyte. That costs a validator some tens of milliseconds
     /// of disk time, and needs few enough round trips for 10 million accounts.
@@ -52,12 +52,12 @@ impl PartLimits {
     pub const MAX_CODE_BYTES: usize = MAX_CODES * (24 << 10);
 }
 
-impl Default for PartLimits {
+impl Default for StatePartLimits {
     fn default() -> Self {
         Self {
-            leaves: Self::MAX_LEAVES,
-            storage_bytes: Self::MAX_STORAGE_BYTES,
-            code_bytes: Self::MAX_CODE_BYTES,
+            max_leaves: Self::MAX_LEAVES,
+            max_storage_bytes: Self::MAX_STORAGE_BYTES,
+            max_code_bytes: Self::MAX_CODE_BYTES,
         }
     }
 }
@@ -109,9 +109,9 @@ pub type SlotPart = (Key, Vec<u8>);
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct AccountPart {
     /// Its key.
-    pub key: Key,
+    pub hashed_address: Key,
     /// Its encoding ([`crate::Account::encode`]).
-    pub account: Vec<u8>,
+    pub encoded_account: Vec<u8>,
     /// All of its slots, or `None` if they must be requested separately.
     pub slots: Option<Vec<SlotPart>>,
 }

@@ -34,7 +34,7 @@ pub const ALL: [StandardContract; 2] = [CREATE2_DEPLOYER, MULTICALL3];
 
 /// The standard contracts that a genesis gets, as set by `STANDARD_CONTRACTS`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Selection {
+pub enum StandardContractSelection {
     /// Neither.
     #[default]
     None,
@@ -45,7 +45,7 @@ pub enum Selection {
     All,
 }
 
-impl Selection {
+impl StandardContractSelection {
     /// Each selection with the value of `STANDARD_CONTRACTS` that chooses it.
     pub const NAMES: [(&str, Self); 3] = [
         ("false", Self::None),
@@ -63,7 +63,7 @@ impl Selection {
     }
 }
 
-impl FromStr for Selection {
+impl FromStr for StandardContractSelection {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
@@ -103,7 +103,7 @@ fn has_code(account: &Value) -> bool {
 
 /// Adds each selected contract to an `alloc` object, unless its address has code. An existing
 /// account at that address keeps its balance.
-pub fn add_to(alloc: &mut Map<String, Value>, selection: Selection) {
+pub fn add_to(alloc: &mut Map<String, Value>, selection: StandardContractSelection) {
     for contract in selection.contracts() {
         let name = contract.name_in(alloc).cloned();
         let name = name.unwrap_or_else(|| format!("{:#x}", contract.address));
@@ -119,7 +119,7 @@ pub fn add_to(alloc: &mut Map<String, Value>, selection: Selection) {
 
 /// Returns whether a genesis lacks code at the address of a selected contract. Returns `false` if
 /// its accounts are in a separate file.
-pub fn are_missing_in(genesis: &Value, selection: Selection) -> bool {
+pub fn are_missing_in(genesis: &Value, selection: StandardContractSelection) -> bool {
     genesis["alloc"].as_object().is_some_and(|alloc| {
         let is_present = |contract: &StandardContract| {
             contract

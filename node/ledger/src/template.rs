@@ -14,11 +14,11 @@ use axolotl_common::{
 };
 
 pub use self::review::{
-    ACCOUNT_FIELDS, Finding, Issue, findings_in, is_restriction, review_accounts,
+    ACCOUNT_FIELDS, GenesisFieldIssue, GenesisFinding, findings_in, is_restriction, review_accounts,
 };
 use crate::{
     genesis::{ChainSpec, GenesisError},
-    standard_contracts::{self, Selection, StandardContract},
+    standard_contracts::{self, StandardContract, StandardContractSelection},
 };
 
 /// How many seconds block 0 may lie in the future, since the clocks of machines differ a little.
@@ -40,18 +40,18 @@ pub enum TemplateError {
     Wrapped,
     /// The template has findings that forbid forming a new chain from it.
     #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))]
-    Refused(Vec<Finding>),
+    Refused(Vec<GenesisFinding>),
 }
 
 /// A summary of a template's accounts, which were streamed because they are too many for memory.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StreamedAlloc {
+pub struct StreamedAllocSummary {
     /// The hashed canonical text of the document, up to the end of the accounts.
-    pub text: HashedPrefix,
+    pub hashed_text_prefix: HashedPrefix,
     /// The state root of the accounts.
     pub state_root: B256,
     /// Whether the accounts include the permissions contract.
-    pub has_roles: bool,
+    pub has_permissions_contract: bool,
     /// The standard contracts whose addresses have code.
     pub standard_contracts: Vec<StandardContract>,
 }
@@ -62,16 +62,16 @@ pub struct TemplateFile {
     /// The template with geth's spelling of names, and without the fields that have no effect.
     pub template: GenesisTemplate,
     /// The parameters of a chain formed from it, with a stand-in validator.
-    pub spec: Arc<ChainSpec>,
+    pub provisional_spec: Arc<ChainSpec>,
     /// The parameters of a new chain. Unlike those of `spec`, they have the oldest release that is
     /// filled in when the chain forms.
-    pub params: ChainParams,
+    pub new_chain_params: ChainParams,
     /// The standard contracts that the chain can have. These are all of them if the accounts are in
     /// memory, where contracts can be added, and otherwise those that the file has.
-    pub possible_contracts: Vec<StandardContract>,
+    pub available_standard_contracts: Vec<StandardContract>,
     /// The template without corrections, as releases up to c010081 put it into a genesis.
-    verbatim: GenesisTemplate,
-    findings: Vec<Finding>,
+    verbatim_template: GenesisTemplate,
+    findings: Vec<GenesisFinding>,
 }
 
 impl TemplateFile {
@@ -91,7 +91,7 @@ impl TemplateFile {
     /// As [`Self::read`].
     pub fn read_streamed(
         fields: &str,
-        alloc: &StreamedAlloc,
+        alloc: &StreamedAllocSummary,
         now: u64,
     ) -> Result<Self, TemplateError> {
         Self::read_with(fields, Some(alloc), now)
@@ -99,12 +99,12 @@ impl TemplateFile {
 
     fn read_with(
         text: &str,
-        alloc: Option<&StreamedAlloc>,
+        alloc: Option<&StreamedAllocSummary>,
         now: u64,
     ) -> Result<Self, TemplateError> {
         let parse = |text: &str| {
             GenesisTemplate::parse(text.as_bytes()).map(|template| match alloc {
-                Some(alloc) => template.with_accounts_in_file(alloc.text.clone()),
+                Some(alloc) => template.with_accounts_in_file(alloc.hashed_text_prefix.clone()),
                 None => template,
             })
         };
@@ -119,19 +119,20 @@ impl TemplateFile {
         }
 
         let repeated = json::repeated_key(text).map_err(not_json)?;
-        let mut findings = Vec::from_iter(repeated.map(|field| Issue::Repeated.at(field)));
+        let mut findings =
+            Vec::from_iter(repeated.map(|field| GenesisFieldIssue::Repeated.at(field)));
         findings.extend(review::review(&mut document));
 
-        let has_streamed_roles = alloc.is_some_and(|alloc| alloc.has_roles);
+        let has_streamed_roles = alloc.is_some_and(|alloc| alloc.has_permissions_contract);
         if has_streamed_roles && document["axolotl"]["permissions"] != true {
-            findings.push(Issue::RolesOff.at("axolotl.permissions"));
+            findings.push(GenesisFieldIssue::RolesOff.at("axolotl.permissions"));
         }
 
         let template = parse(&document.to_string())?;
         let spec = check_template(&template, alloc, now)?;
         let time = spec.genesis_block.header.timestamp;
         if time > now.saturating_add(MAX_CLOCK_SKEW_S) {
-            findings.push(Issue::Future { time, now }.at("timestamp"));
+            findings.push(GenesisFieldIssue::Future { time, now }.at("timestamp"));
         }
 
         let params = ChainParams {
@@ -139,17 +140,17 @@ impl TemplateFile {
             ..spec.genesis_params()
         };
         if let Err(slow) = check_execution_time(&params, &spec.genesis.axolotl().timing) {
-            findings.push(Issue::Slow(slow).at("gasLimit"));
+            findings.push(GenesisFieldIssue::Slow(slow).at("gasLimit"));
         }
 
         Ok(Self {
             template,
-            spec,
-            params,
-            possible_contracts: alloc.map_or(standard_contracts::ALL.to_vec(), |alloc| {
+            provisional_spec: spec,
+            new_chain_params: params,
+            available_standard_contracts: alloc.map_or(standard_contracts::ALL.to_vec(), |alloc| {
                 alloc.standard_contracts.clone()
             }),
-            verbatim,
+            verbatim_template: verbatim,
             findings,
         })
     }
@@ -158,9 +159,12 @@ impl TemplateFile {
     ///
     /// # Errors
     /// When the chain would be less protected than the file says, or could not run.
-    pub fn for_new_chain(&self) -> Result<Vec<Finding>, TemplateError> {
-        let (refusals, warnings): (Vec<_>, _) =
-            self.findings.iter().cloned().partition(Finding::is_refusal);
+    pub fn for_new_chain(&self) -> Result<Vec<GenesisFinding>, TemplateError> {
+        let (refusals, warnings): (Vec<_>, _) = self
+            .findings
+            .iter()
+            .cloned()
+            .partition(GenesisFinding::is_refusal);
         if refusals.is_empty() {
             Ok(warnings)
         } else {
@@ -181,9 +185,9 @@ impl TemplateFile {
         };
         let matches_chain = |template: &GenesisTemplate| template.differences(chain).is_empty();
 
-        let is_formed_from_this_file = matches_chain(&self.verbatim)
-            || matches_chain(&with_contracts(Selection::All))
-            || matches_chain(&with_contracts(Selection::Multicall3));
+        let is_formed_from_this_file = matches_chain(&self.verbatim_template)
+            || matches_chain(&with_contracts(StandardContractSelection::All))
+            || matches_chain(&with_contracts(StandardContractSelection::Multicall3));
         if is_formed_from_this_file {
             Vec::new()
         } else {
@@ -196,7 +200,7 @@ impl TemplateFile {
 /// validators are placeholders, because no rule about accounts or limits depends on who validates.
 fn check_template(
     template: &GenesisTemplate,
-    alloc: Option<&StreamedAlloc>,
+    alloc: Option<&StreamedAllocSummary>,
     timestamp: u64,
 ) -> Result<Arc<ChainSpec>, TemplateError> {
     let mut keys = template.validator_keys();

@@ -21,8 +21,8 @@ use axolotl_common::{ChainId, ChainParams, limits::MAX_MAX_TRANSACTION_BYTES};
 use crate::{
     execution::intrinsic_gas,
     genesis::ChainSpec,
-    params::{bytes, max_initcode_bytes, max_transactions_bytes},
-    rules::Rules,
+    params::{max_initcode_bytes, max_transactions_bytes, saturating_usize},
+    rules::EthereumFork,
 };
 
 /// A decoded transaction that is shared.
@@ -300,7 +300,7 @@ pub struct Transaction {
     envelope: TxEnvelope,
     sender: Address,
     hash: B256,
-    raw: Bytes,
+    encoded: Bytes,
     authorizations: Vec<RecoveredAuthorization>,
 }
 
@@ -358,7 +358,7 @@ impl Transaction {
         check_type(raw)?;
 
         let size = raw.len();
-        let limit = bytes(limit);
+        let limit = saturating_usize(limit);
         if size > limit {
             return Err(TransactionError::Oversized { size, limit });
         }
@@ -377,7 +377,7 @@ impl Transaction {
             hash: keccak256(raw),
             envelope,
             sender,
-            raw: Bytes::copy_from_slice(raw),
+            encoded: Bytes::copy_from_slice(raw),
             authorizations,
         }
     }
@@ -429,12 +429,12 @@ impl Transaction {
 
     /// Returns the EIP-2718 encoding.
     pub fn raw(&self) -> &Bytes {
-        &self.raw
+        &self.encoded
     }
 
     /// Returns its size in an encoded block, bytes.
     pub fn encoded_len(&self) -> usize {
-        self.raw[..].length()
+        self.encoded[..].length()
     }
 
     /// Returns the authorizations of a set-code transaction (EIP-7702). Each has the account that
@@ -489,11 +489,11 @@ impl Transaction {
     pub fn check_static(
         &self,
         spec: &ChainSpec,
-        rules: Rules,
+        rules: EthereumFork,
         params: &ChainParams,
     ) -> Result<(), TransactionError> {
-        Self::check_size(&self.raw, params.max_transaction_bytes)?;
-        if !spec.allows_unprotected && !self.is_protected() {
+        Self::check_size(&self.encoded, params.max_transaction_bytes)?;
+        if !spec.allows_unprotected_txs && !self.is_protected() {
             return Err(TransactionError::NotReplayProtected);
         }
 

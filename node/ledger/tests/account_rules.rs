@@ -6,9 +6,9 @@ use alloy_consensus::TxLegacy;
 use alloy_primitives::{Address, B256, Bytes, TxKind, U256, hex, keccak256};
 use axolotl_common::{ParamsChange, genesis::GenesisDocument};
 use axolotl_ledger::{
-    Block, ChainSpec, ExecutionError, FieldFault, InvalidBlock, Role, SkipReason, TimeLimit,
-    TransactionError, Tx,
-    execution::{MAX_RULE_GAS, RuleCheck, check_account_rules},
+    AccountRole, Block, ChainSpec, ExecutionError, FieldFault, InvalidBlock, SenderSkipReason,
+    TimeLimit, TransactionError, Tx,
+    execution::{AccountRulesCheck, MAX_RULE_GAS, check_account_rules},
     permissions::{PERMISSIONS_ADDRESS, permissions_code},
 };
 use serde_json::{Value, json};
@@ -49,7 +49,7 @@ fn pay(chain: &mut TestChain, from: u64) -> Tx {
     chain.tx(from, SOMEONE, 1, Bytes::new(), 21_000)
 }
 
-fn check(chain: &TestChain, tx: &Tx) -> Option<RuleCheck> {
+fn check(chain: &TestChain, tx: &Tx) -> Option<AccountRulesCheck> {
     check_account_rules(&chain.spec, &chain.head, chain.hash, &chain.state, tx, 0).unwrap()
 }
 
@@ -67,7 +67,7 @@ fn forged(chain: &TestChain, transactions: Vec<Tx>) -> Block {
 }
 
 #[test]
-fn anything_but_true_refuses_for_builder_validators_and_admission() {
+fn pool_builder_and_validators_refuse_a_transaction_unless_the_rules_contract_returns_true() {
     for (name, code) in [
         ("false", format!("5f{RETURN_TOP}")),
         ("two", format!("6002{RETURN_TOP}")),
@@ -104,7 +104,7 @@ fn anything_but_true_refuses_for_builder_validators_and_admission() {
 }
 
 #[test]
-fn the_rule_gets_the_arguments_that_besu_passed() {
+fn the_rules_contract_is_called_with_the_same_arguments_as_in_besu() {
     let legacy = TxLegacy {
         chain_id: Some(CHAIN),
         gas_price: 2 * GWEI,
@@ -155,7 +155,7 @@ fn the_rule_gets_the_arguments_that_besu_passed() {
 }
 
 #[test]
-fn the_call_shows_in_no_receipt_and_warms_nothing() {
+fn calling_the_rules_contract_changes_no_receipt_and_warms_no_storage_or_account() {
     // Reads its slot 0 and a precompile's balance, for any caller, and allows.
     let code = format!("5f5450600131506001{RETURN_TOP}");
     let run = |mut chain: TestChain| {
@@ -175,7 +175,7 @@ fn the_call_shows_in_no_receipt_and_warms_nothing() {
 }
 
 #[test]
-fn the_gas_of_the_rule_uses_up_the_room_of_the_block() {
+fn gas_used_by_the_rules_contract_counts_towards_the_block_gas_limit_but_not_gas_used() {
     let mut small = document(BURN_AND_ALLOW);
     small["gasLimit"] = json!("1000000");
     let mut chain = ruled(small);
@@ -199,7 +199,7 @@ fn the_gas_of_the_rule_uses_up_the_room_of_the_block() {
 }
 
 #[test]
-fn refusals_cost_a_builder_no_more_than_the_gas_of_a_block() {
+fn a_builder_spends_at_most_one_blocks_gas_on_transactions_that_the_rules_contract_refuses() {
     let mut small = document(LOOP);
     small["gasLimit"] = json!("600000");
     let mut chain = ruled(small);
@@ -209,14 +209,14 @@ fn refusals_cost_a_builder_no_more_than_the_gas_of_a_block() {
 }
 
 #[test]
-fn roles_come_first_and_administrators_are_exempt() {
-    let role = |role: Role| B256::with_last_byte(role as u8);
+fn sender_roles_are_checked_before_the_rules_contract_and_administrators_bypass_the_contract() {
+    let role = |role: AccountRole| B256::with_last_byte(role as u8);
     let slot = |number| user(number).address().into_word().to_string();
     let mut document = document(LOOP);
     document["axolotl"]["permissions"] = json!(true);
     document["alloc"][PERMISSIONS_ADDRESS.to_string()] = json!({
         "balance": "0x0", "nonce": "0x1", "code": permissions_code(),
-        "storage": { slot(0): role(Role::Administrator), slot(1): role(Role::Deployer) },
+        "storage": { slot(0): role(AccountRole::Administrator), slot(1): role(AccountRole::Deployer) },
     });
     let mut chain = ruled(document);
     let [administrator, deployer, stranger] = [0, 1, 2].map(|from| pay(&mut chain, from));
@@ -229,7 +229,7 @@ fn roles_come_first_and_administrators_are_exempt() {
     ]);
     assert_eq!(chain.build(&mut queue).block.transactions, [administrator]);
     let sender = stranger.sender();
-    let without_role = SkipReason::Invalid(TransactionError::SenderNotPermitted { sender });
+    let without_role = SenderSkipReason::Invalid(TransactionError::SenderNotPermitted { sender });
     assert_eq!(queue.skipped[0], (stranger.hash(), without_role));
     assert_eq!(queue.discarded, [(deployer.hash(), refusal(&deployer))]);
 }
@@ -245,7 +245,7 @@ impl TimeLimit for Countdown {
 }
 
 #[test]
-fn a_check_that_runs_out_of_time_is_no_refusal() {
+fn a_transaction_is_not_discarded_when_the_call_to_the_rules_contract_runs_out_of_time() {
     let mut chain = ruled(document(BURN_AND_ALLOW));
     let tx = pay(&mut chain, 1);
     let mut queue = Queue::new(vec![tx.clone()]);
@@ -257,7 +257,7 @@ fn a_check_that_runs_out_of_time_is_no_refusal() {
 }
 
 #[test]
-fn records_set_and_remove_the_rules_once_only_0_7_may_run_the_chain() {
+fn the_rules_contract_can_be_set_and_removed_once_the_chain_requires_release_0_7() {
     let mut chain = TestChain::new(&[(RULES, contract(LOOP))]);
     let tx = pay(&mut chain, 1);
     let set_rules = |height| set(json!({ "account_rules": RULES }), height);
@@ -282,7 +282,7 @@ fn records_set_and_remove_the_rules_once_only_0_7_may_run_the_chain() {
 }
 
 #[test]
-fn a_genesis_with_rules_excludes_release_0_6() {
+fn a_genesis_with_a_rules_contract_is_refused_if_it_still_allows_release_0_6() {
     let mut document = genesis(&[]);
     document["axolotl"]["accountRules"] = json!(RULES);
     let error = GenesisDocument::from_value(document).unwrap_err();
@@ -290,7 +290,7 @@ fn a_genesis_with_rules_excludes_release_0_6() {
 }
 
 #[test]
-fn a_genesis_whose_rules_have_no_code_is_refused() {
+fn a_genesis_whose_rules_contract_has_no_code_is_refused() {
     let mut document = document("");
     document["axolotl"]["accountRules"] = json!(RULES);
     let error =

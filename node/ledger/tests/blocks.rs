@@ -7,7 +7,8 @@ use alloy_primitives::{Address, B64, B256, Bloom, Bytes, TxKind, U256, keccak256
 use alloy_rlp::Encodable;
 use axolotl_common::{ChainId, PublicKey};
 use axolotl_ledger::{
-    Block, BlockAttributes, ExecutionError, FlatState, InvalidBlock, SkipReason, TransactionError,
+    Block, BlockAttributes, ExecutionError, FlatState, InvalidBlock, SenderSkipReason,
+    TransactionError,
     block::{beneficiary_of, successor_of},
     state::account_key,
     state_root_from_scratch,
@@ -160,7 +161,7 @@ fn the_header_is_that_of_prague() {
 }
 
 #[test]
-fn the_hash_of_the_first_block_of_mainnet() {
+fn the_ethereum_mainnet_genesis_header_hashes_to_its_known_block_hash() {
     let header = Header {
         state_root: "0xd7f8974fb5ac78d9ac099b9ad5018bedc2ce0a72dad1827a1709da30580f0544"
             .parse()
@@ -179,7 +180,7 @@ fn the_hash_of_the_first_block_of_mainnet() {
 }
 
 #[test]
-fn a_changed_header_is_refused() {
+fn a_block_with_a_tampered_header_field_is_refused() {
     let mut chain = TestChain::new(&[]);
     let tx = chain.tx(0, TxKind::Create, 0, deploy(&storer()), 200_000);
     let built = chain.build(&mut Queue::new(vec![tx]));
@@ -264,7 +265,7 @@ fn a_changed_header_is_refused() {
 }
 
 #[test]
-fn a_builder_names_its_successor_where_the_genesis_allows_it() {
+fn a_block_header_may_name_the_next_leader_only_if_the_genesis_enables_it() {
     let successor = member(2).public_key;
     let mut document = genesis(&[]);
     for allowed in [false, true] {
@@ -274,12 +275,12 @@ fn a_builder_names_its_successor_where_the_genesis_allows_it() {
         let chain = TestChain::of(document.clone());
         let built = chain.build(&mut Queue::default());
         assert_eq!(successor_of(&built.block.header), None);
-        let named = built.naming(&successor);
+        let named = built.with_successor(&successor);
         assert_eq!(successor_of(&named.block.header), Some(successor.prefix()));
-        let received = Block::decode(&named.bytes, chain.spec.chain.id, &|_| None).unwrap();
+        let received = Block::decode(&named.encoded_block, chain.spec.chain.id, &|_| None).unwrap();
         assert_eq!(received.hash(), named.hash);
         match chain.execute(received) {
-            Ok(executed) => assert!(allowed && executed.bytes == named.bytes),
+            Ok(executed) => assert!(allowed && executed.encoded_block == named.encoded_block),
             Err(error) => assert!(!allowed && error.to_string().contains("nonce"), "{error}"),
         }
     }
@@ -289,7 +290,7 @@ fn a_builder_names_its_successor_where_the_genesis_allows_it() {
 fn timestamps_may_repeat_but_not_decrease() {
     let chain = TestChain::new(&[]);
     let earlier = BlockAttributes {
-        timestamp: GENESIS_TIME - 1,
+        timestamp_secs: GENESIS_TIME - 1,
         ..chain.attributes()
     };
     let error = chain
@@ -333,7 +334,7 @@ fn a_transaction_that_does_not_fit_is_skipped_with_its_senders_later_ones() {
     let large = decode(&sign_1559(
         &user(3),
         TxEip1559 {
-            gas_limit: chain.spec.gas_limit,
+            gas_limit: chain.spec.initial_gas_limit,
             ..transfer(0, HERE)
         },
     ));
@@ -353,7 +354,7 @@ fn a_transaction_that_does_not_fit_is_skipped_with_its_senders_later_ones() {
     };
     assert_eq!(queue.skipped.len(), 4, "{:?}", queue.skipped);
     let invalid = |tx: &axolotl_ledger::Tx| match why(tx) {
-        SkipReason::Invalid(why) => why,
+        SenderSkipReason::Invalid(why) => why,
         other => panic!("{other:?}"),
     };
     assert!(matches!(
@@ -368,7 +369,7 @@ fn a_transaction_that_does_not_fit_is_skipped_with_its_senders_later_ones() {
         invalid(&broke),
         TransactionError::InsufficientFunds { .. }
     ));
-    assert_eq!(why(&large), SkipReason::Gas);
+    assert_eq!(why(&large), SenderSkipReason::Gas);
 }
 
 #[test]
@@ -384,7 +385,7 @@ fn a_block_holds_no_more_bytes_than_allowed() {
     let built = chain.build(&mut queue);
     assert_eq!(built.block.transactions.len(), 3);
     assert_eq!(queue.skipped.len(), 3);
-    assert!(built.bytes.len() <= 64 << 10);
+    assert!(built.encoded_block.len() <= 64 << 10);
     chain.execute(built.block.clone()).unwrap();
     // One more, and everything else right.
     let mut large = TestChain::of({
@@ -410,14 +411,14 @@ fn known_transactions_are_not_decoded_again() {
     let tx = chain.tx(0, HERE, 1, Bytes::new(), 21_000);
     let built = chain.build(&mut Queue::new(vec![tx.clone()]));
     let known = tx.clone();
-    let decoded = Block::decode(&built.bytes, ChainId(CHAIN), &|hash| {
+    let decoded = Block::decode(&built.encoded_block, ChainId(CHAIN), &|hash| {
         (*hash == known.hash()).then(|| known.clone())
     })
     .unwrap();
     assert!(std::sync::Arc::ptr_eq(&decoded.transactions[0], &tx));
     assert_eq!(decoded.builder(), builder());
     assert_eq!(Block::default().builder(), PublicKey([0; 32]));
-    assert!(Block::decode(&built.bytes, ChainId(1), &|_| None).is_err());
+    assert!(Block::decode(&built.encoded_block, ChainId(1), &|_| None).is_err());
 }
 
 #[test]
@@ -446,7 +447,7 @@ fn blockhash_answers_for_256_blocks() {
         let asked = U256::from(number).to_be_bytes_vec().into();
         let tx = chain.tx(0, TxKind::Call(contract), 0, asked, 100_000);
         let built = chain.build(&mut Queue::new(vec![tx]));
-        let after = axolotl_ledger::Overlay::new(&chain.state, &built.diff);
+        let after = axolotl_ledger::StateOverlay::new(&chain.state, &built.state_diff);
         let expected = if known {
             hashes[number as usize]
         } else {

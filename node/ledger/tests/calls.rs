@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::support::*;
 use alloy_primitives::{Address, B256, Bytes, TxKind, U256};
 use axolotl_ledger::{
-    CallError, CallOutcome, CallRequest, StateOverride, StateOverrides, Unlimited, call,
+    CallError, CallOutcome, CallRequest, NoTimeLimit, StateOverride, StateOverrides, call,
     estimate_gas, state_root_from_scratch,
 };
 use serde_json::json;
@@ -43,7 +43,7 @@ fn run(chain: &TestChain, request: &CallRequest) -> Result<CallOutcome, CallErro
         request,
         &StateOverrides::new(),
         CAP,
-        &Unlimited,
+        &NoTimeLimit,
     )
 }
 
@@ -58,7 +58,7 @@ fn estimate(
         request,
         &StateOverrides::new(),
         CAP,
-        &Unlimited,
+        &NoTimeLimit,
     )
 }
 
@@ -77,7 +77,7 @@ fn a_call_changes_nothing() {
 }
 
 #[test]
-fn reverts_and_failures() {
+fn a_call_reports_reverts_out_of_gas_and_invalid_requests_with_their_reasons() {
     let chain = chain();
     match run(&chain, &request(REVERTER, Bytes::new())).unwrap() {
         CallOutcome::Revert { output, .. } => {
@@ -136,7 +136,7 @@ fn reverts_and_failures() {
 }
 
 #[test]
-fn an_account_with_code_may_call() {
+fn a_call_may_use_a_contract_address_as_its_sender() {
     let chain = chain();
     let from_contract = CallRequest {
         from: REVERTER,
@@ -149,7 +149,7 @@ fn an_account_with_code_may_call() {
 }
 
 #[test]
-fn overrides_are_seen_by_the_call_alone() {
+fn state_overrides_apply_to_a_call_and_state_with_state_diff_is_refused() {
     let chain = chain();
     let mut overrides = StateOverrides::new();
     let with_slot = BTreeMap::from([(B256::ZERO, B256::with_last_byte(42))]);
@@ -176,7 +176,7 @@ fn overrides_are_seen_by_the_call_alone() {
         &poor,
         &overrides,
         CAP,
-        &Unlimited,
+        &NoTimeLimit,
     )
     .unwrap();
     match outcome {
@@ -197,7 +197,7 @@ fn overrides_are_seen_by_the_call_alone() {
         &poor,
         &overrides,
         CAP,
-        &Unlimited,
+        &NoTimeLimit,
     )
     .unwrap_err();
     assert!(
@@ -207,7 +207,7 @@ fn overrides_are_seen_by_the_call_alone() {
 }
 
 #[test]
-fn a_whole_state_hides_what_is_stored() {
+fn a_full_state_override_hides_the_accounts_existing_storage() {
     let mut chain = chain();
     let input = store_input(0, 7);
     let tx = chain.tx(0, TxKind::Call(STORER), 0, input, 100_000);
@@ -227,7 +227,7 @@ fn a_whole_state_hides_what_is_stored() {
             &request,
             &overrides,
             CAP,
-            &Unlimited,
+            &NoTimeLimit,
         )
         .unwrap()
         {
@@ -241,7 +241,7 @@ fn a_whole_state_hides_what_is_stored() {
 
 /// With what is estimated a transaction succeeds, and with much less it does not.
 #[test]
-fn estimates_are_enough_and_not_much_more() {
+fn a_transaction_succeeds_with_the_estimated_gas_and_fails_with_two_percent_less() {
     let mut chain = chain();
     let plain = request(Address::repeat_byte(5), Bytes::new());
     assert_eq!(estimate(&chain, &plain).unwrap(), Ok(21_000));

@@ -7,7 +7,7 @@ use axolotl_common::{
     membership::RecordKind,
 };
 use axolotl_ledger::{
-    Block, BlockAttributes, ExecutedBlock, ExecutionError, FlatState, Rules, UnknownFork,
+    Block, BlockAttributes, EthereumFork, ExecutedBlock, ExecutionError, FlatState, UnknownFork,
     block::{encode_record, requests_hash},
     fork_schedule,
     forks::FORKS_ADDRESS,
@@ -54,7 +54,7 @@ fn carry(chain: &mut TestChain, change: ForkChange) {
     let record = record(chain, change);
     let built = offer(chain, &record);
     assert_eq!(built.block.requests.len(), 1, "{change:?}");
-    let received = Block::decode(&built.bytes, chain.spec.chain.id, &|_| None).unwrap();
+    let received = Block::decode(&built.encoded_block, chain.spec.chain.id, &|_| None).unwrap();
     let executed = chain.execute(received).unwrap();
     assert_same(&built, &executed);
     chain.apply(executed);
@@ -62,7 +62,7 @@ fn carry(chain: &mut TestChain, change: ForkChange) {
 }
 
 /// Returns the rules of the next block.
-fn next_rules(chain: &TestChain) -> Rules {
+fn next_rules(chain: &TestChain) -> EthereumFork {
     let mut header = chain.head.clone();
     header.number += 1;
     let schedule = fork_schedule(&chain.state).unwrap();
@@ -70,17 +70,17 @@ fn next_rules(chain: &TestChain) -> Rules {
 }
 
 #[test]
-fn a_chain_follows_a_fork_from_the_height_that_a_record_names() {
+fn a_hard_fork_takes_effect_at_the_height_scheduled_on_chain() {
     let mut chain = chain();
     // Ether that somebody sends to the account of the schedule does no harm.
     let gift = chain.tx(0, TxKind::Call(FORKS_ADDRESS), 5, Bytes::new(), 21_000);
     chain.add(vec![gift]);
     carry(&mut chain, activate(Fork::OSAKA, 5));
     while chain.head.number < 4 {
-        assert_eq!(next_rules(&chain), Rules::Prague);
+        assert_eq!(next_rules(&chain), EthereumFork::Prague);
         chain.add(Vec::new());
     }
-    assert_eq!(next_rules(&chain), Rules::Osaka);
+    assert_eq!(next_rules(&chain), EthereumFork::Osaka);
     chain.add(Vec::new());
     // Prague's blocks take a transaction with more gas than EIP-7825 allows.
     let heavy = chain.tx(0, TxKind::Call(FORKS_ADDRESS), 5, Bytes::new(), 17_000_000);
@@ -92,7 +92,7 @@ fn a_chain_follows_a_fork_from_the_height_that_a_record_names() {
 }
 
 #[test]
-fn an_activation_can_be_cancelled_until_it_comes() {
+fn a_scheduled_hard_fork_that_is_cancelled_before_its_height_never_activates() {
     let mut chain = chain();
     carry(&mut chain, activate(Fork::OSAKA, 4));
     carry(&mut chain, ForkChange::Cancel);
@@ -102,7 +102,7 @@ fn an_activation_can_be_cancelled_until_it_comes() {
     );
     for _ in 0..3 {
         chain.add(Vec::new());
-        assert_eq!(next_rules(&chain), Rules::Prague);
+        assert_eq!(next_rules(&chain), EthereumFork::Prague);
     }
 }
 
@@ -122,7 +122,8 @@ fn a_release_stops_before_a_fork_that_it_does_not_know() {
 }
 
 #[test]
-fn no_block_carries_a_change_without_effect() {
+fn an_ineffective_or_invalid_fork_schedule_change_is_left_out_by_builders_and_invalidates_a_block()
+{
     let with_osaka = TestChain::new(&[]);
     let plain = chain();
     let mut members = record(&plain, activate(Fork::OSAKA, 9));

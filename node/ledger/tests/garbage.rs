@@ -35,7 +35,7 @@ fn sample() -> &'static (Vec<u8>, Block) {
         };
         let mut queue = Queue::new(vec![create, transfer]);
         let built = chain.build_with(attributes, &mut queue).unwrap();
-        (built.bytes.to_vec(), built.block)
+        (built.encoded_block.to_vec(), built.block)
     })
 }
 
@@ -94,7 +94,7 @@ fn block_encoding_round_trips() {
 }
 
 #[test]
-fn an_ethereum_receipt() {
+fn a_receipt_encodes_to_the_same_eip_2718_bytes_as_in_ethereum() {
     let receipt = Receipt {
         tx_type: TxType::Eip1559,
         success: true,
@@ -147,7 +147,7 @@ proptest! {
     }
 
     #[test]
-    fn random_bytes_are_harmless(bytes: Vec<u8>) {
+    fn decoding_random_bytes_as_a_block_transaction_receipt_or_account_never_panics(bytes: Vec<u8>) {
         decode_block(&bytes);
         let _ = Transaction::decode(&bytes, ChainId(CHAIN));
         let _ = Receipt::decode(&bytes);
@@ -160,7 +160,7 @@ proptest! {
     }
 
     #[test]
-    fn corrupt_blocks_are_harmless(
+    fn a_corrupted_block_fails_to_decode_or_execute_unless_it_has_a_later_valid_timestamp(
         spoilt in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
         cut in any::<prop::sample::Index>(),
         do_cut: bool,

@@ -10,7 +10,7 @@ use alloy_trie::{
 };
 use axolotl_common::genesis::{DEV_ACCOUNTS, GenesisDocument, dev_genesis};
 use axolotl_ledger::{
-    ChainSpec, FieldFault, FlatState, ForkFault, MemoryState, Rules,
+    ChainSpec, EthereumFork, FieldFault, FlatState, ForkConfigFault, MemoryState,
     state::{account_key, stored_root},
 };
 use serde_json::{Value, json};
@@ -69,7 +69,7 @@ fn the_development_genesis_has_the_root_that_alloy_computes() {
     assert_eq!(header.timestamp, GENESIS_TIME);
     assert_eq!(header.gas_limit, 20_400_000);
     assert_eq!(header.base_fee_per_gas, Some(1_000_000_000));
-    assert_eq!(spec.genesis_hash_block(), header.hash_slow());
+    assert_eq!(spec.genesis_block_hash(), header.hash_slow());
     assert_eq!(spec.chain_id(), CHAIN);
 }
 
@@ -253,9 +253,9 @@ fn the_fork_schedule_is_read_as_geth_writes_it() {
         assert_eq!(spec.osaka_time, osaka, "{changes:?}");
         let (before, at) = (osaka.map(|t| t.checked_sub(1)), osaka);
         if let Some(Some(before)) = before {
-            assert_eq!(spec.rules_at(before), Rules::Prague);
+            assert_eq!(spec.rules_at(before), EthereumFork::Prague);
         }
-        let expected = osaka.map_or(Rules::Prague, |_| Rules::Osaka);
+        let expected = osaka.map_or(EthereumFork::Prague, |_| EthereumFork::Osaka);
         assert_eq!(spec.rules_at(at.unwrap_or(u64::MAX)), expected);
         assert_eq!(spec.rules_at(u64::MAX), expected);
     }
@@ -264,28 +264,32 @@ fn the_fork_schedule_is_read_as_geth_writes_it() {
 #[test]
 fn forks_that_would_be_ignored_are_refused_by_name() {
     let none = Value::Null;
-    let table: Vec<(&str, Value, ForkFault)> = vec![
-        ("amsterdamTime", 0.into(), ForkFault::Unknown),
-        ("bpo1Time", 0.into(), ForkFault::Unknown),
-        ("bpo5Time", u64::MAX.into(), ForkFault::Unknown),
-        ("verkleTime", 0.into(), ForkFault::Unknown),
-        ("osakatime", 0.into(), ForkFault::Unknown),
-        ("someBlock", "x".into(), ForkFault::Unknown),
-        ("enableVerkleAtGenesis", true.into(), ForkFault::Unknown),
-        ("osakaTime", json!(-1), ForkFault::NotANumber),
-        ("osakaTime", "".into(), ForkFault::NotANumber),
-        ("osakaTime", "0x0".into(), ForkFault::NotANumber),
-        ("osakaTime", true.into(), ForkFault::NotANumber),
-        ("pragueTime", "soon".into(), ForkFault::NotANumber),
+    let table: Vec<(&str, Value, ForkConfigFault)> = vec![
+        ("amsterdamTime", 0.into(), ForkConfigFault::Unknown),
+        ("bpo1Time", 0.into(), ForkConfigFault::Unknown),
+        ("bpo5Time", u64::MAX.into(), ForkConfigFault::Unknown),
+        ("verkleTime", 0.into(), ForkConfigFault::Unknown),
+        ("osakatime", 0.into(), ForkConfigFault::Unknown),
+        ("someBlock", "x".into(), ForkConfigFault::Unknown),
+        (
+            "enableVerkleAtGenesis",
+            true.into(),
+            ForkConfigFault::Unknown,
+        ),
+        ("osakaTime", json!(-1), ForkConfigFault::NotANumber),
+        ("osakaTime", "".into(), ForkConfigFault::NotANumber),
+        ("osakaTime", "0x0".into(), ForkConfigFault::NotANumber),
+        ("osakaTime", true.into(), ForkConfigFault::NotANumber),
+        ("pragueTime", "soon".into(), ForkConfigFault::NotANumber),
         (
             "londonBlock",
             1.into(),
-            ForkFault::AfterGenesis { found: 1, limit: 0 },
+            ForkConfigFault::AfterGenesis { found: 1, limit: 0 },
         ),
         (
             "pragueTime",
             (GENESIS_TIME + 1).into(),
-            ForkFault::AfterGenesis {
+            ForkConfigFault::AfterGenesis {
                 found: GENESIS_TIME + 1,
                 limit: GENESIS_TIME,
             },
@@ -313,7 +317,7 @@ fn forks_that_would_be_ignored_are_refused_by_name() {
         ("/config/pragueTime", 7.into()),
         ("/config/osakaTime", 6.into()),
     ]);
-    let fault = ForkFault::Order {
+    let fault = ForkConfigFault::Order {
         found: 6,
         earlier: "config.pragueTime",
         limit: 7,
@@ -323,7 +327,7 @@ fn forks_that_would_be_ignored_are_refused_by_name() {
     let old = genesis_with(&[("/axolotl/maxLogBytes", none)]);
     assert_eq!(
         why(old),
-        ("config.osakaTime".into(), ForkFault::NeedsLogLimit)
+        ("config.osakaTime".into(), ForkConfigFault::NeedsLogLimit)
     );
 }
 
@@ -407,7 +411,7 @@ fn a_gas_free_chain_has_no_base_fee() {
 }
 
 #[test]
-fn only_an_existing_chain_of_the_first_release_is_exempt_from_later_checks() {
+fn genesis_checks_added_after_the_first_release_are_skipped_only_for_chains_that_it_created() {
     for (path, value, field) in [
         ("/config/osakaTime", json!(0), "config.osakaTime"),
         ("/config/osakaTime", json!("soon"), "config.osakaTime"),
@@ -425,10 +429,10 @@ fn only_an_existing_chain_of_the_first_release_is_exempt_from_later_checks() {
         assert!(ChainSpec::check_new(&document).is_err(), "{path}");
         assert_eq!(
             axolotl_common::Fork::of_genesis(&document),
-            Rules::Prague.fork()
+            EthereumFork::Prague.fork()
         );
         let (spec, _) = ChainSpec::of_existing_chain(document).unwrap();
-        assert_eq!(spec.rules_at(u64::MAX), Rules::Prague, "{path}");
+        assert_eq!(spec.rules_at(u64::MAX), EthereumFork::Prague, "{path}");
 
         old["axolotl"]["minTermBlocks"] = 100.into();
         let later = GenesisDocument::from_value(old).map(ChainSpec::of_existing_chain);
@@ -437,7 +441,7 @@ fn only_an_existing_chain_of_the_first_release_is_exempt_from_later_checks() {
 }
 
 #[test]
-fn number_and_parent_hash_need_each_other() {
+fn a_genesis_must_set_both_or_neither_of_a_nonzero_number_and_a_parent_hash() {
     let hash = B256::repeat_byte(7).to_string();
     for (number, parent, named) in [
         (5, json!(B256::ZERO), "number"),

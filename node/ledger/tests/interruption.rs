@@ -78,7 +78,7 @@ fn an_interrupted_transaction_has_no_effects() {
 }
 
 #[test]
-fn an_interrupted_check_gives_no_verdict_on_the_block() {
+fn block_validation_that_runs_out_of_time_reports_the_block_as_neither_valid_nor_invalid() {
     let mut chain = chain();
     let txs = three(&mut chain, LOOP, Bytes::new());
     let built = chain.build(&mut Queue::new(txs.to_vec()));
@@ -106,7 +106,7 @@ fn an_interrupted_check_gives_no_verdict_on_the_block() {
 
 /// A precompile cannot be stopped, so its price decides whether it is started.
 #[test]
-fn a_precompile_is_started_if_it_can_end_in_time_or_cannot_be_paid() {
+fn a_precompile_call_is_deferred_only_if_it_has_enough_gas_but_cannot_finish_in_time() {
     let ms = Duration::from_millis;
     // With operands of 512 bytes, each 32 bytes of the exponent cost at least 2 million gas.
     for (exponent, left, success) in [
@@ -180,7 +180,7 @@ fn a_call_is_interrupted_at_its_time_limit() {
 }
 
 #[test]
-fn root_time_is_reserved_once_for_each_key_of_a_block() {
+fn time_for_computing_the_state_root_is_reserved_once_per_account_or_slot_that_a_block_changes() {
     #[derive(Default)]
     struct Reserved(RefCell<Vec<u32>>);
 

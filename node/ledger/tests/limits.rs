@@ -7,7 +7,7 @@ use alloy_primitives::{Address, B256, Bytes, Log, TxKind, U256};
 use alloy_rlp::Encodable;
 use axolotl_common::limits::{LOG_OVERHEAD_BYTES, RECEIPT_BYTES};
 use axolotl_ledger::{
-    Block, ExecutionError, InvalidBlock, Receipt, Rules, SkipReason, TransactionError,
+    Block, EthereumFork, ExecutionError, InvalidBlock, Receipt, SenderSkipReason, TransactionError,
     receipts::log_bytes,
 };
 use serde_json::json;
@@ -77,7 +77,7 @@ fn a_block_holds_logs_up_to_the_limit_and_no_byte_more() {
         built.block.transactions,
         [half.clone(), rest.clone(), reverts, none]
     );
-    let full = SkipReason::Logs;
+    let full = SenderSkipReason::Logs;
     assert_eq!(
         queue.skipped,
         [(too_much.hash(), full.clone()), (one_log.hash(), full)]
@@ -113,7 +113,11 @@ fn a_transaction_whose_logs_fit_no_block_is_discarded() {
     let prague = chain(Some(LIMIT), false);
     let hopeless = logs(0, 33, DATA, 40_000_000);
     assert_eq!(
-        hopeless.check_static(&prague.spec, Rules::Prague, &prague.spec.genesis_params()),
+        hopeless.check_static(
+            &prague.spec,
+            EthereumFork::Prague,
+            &prague.spec.genesis_params()
+        ),
         Ok(())
     );
     let next = logs(1, 32, DATA, 40_000_000);
@@ -162,14 +166,18 @@ fn a_transaction_too_long_for_any_block_is_refused_up_front() {
     let fits = with(room - around);
     assert_eq!(fits.encoded_len(), room);
     assert_eq!(
-        fits.check_static(&small.spec, Rules::Osaka, &small.spec.genesis_params()),
+        fits.check_static(
+            &small.spec,
+            EthereumFork::Osaka,
+            &small.spec.genesis_params()
+        ),
         Ok(())
     );
     assert_eq!(small.build(&mut Queue::new(vec![fits])).receipts.len(), 1);
     assert_eq!(
         with(room - around + 1).check_static(
             &small.spec,
-            Rules::Osaka,
+            EthereumFork::Osaka,
             &small.spec.genesis_params()
         ),
         Err(TransactionError::Oversized {
@@ -217,7 +225,7 @@ fn receipts_are_no_larger_than_the_limits_assume() {
 }
 
 #[test]
-fn a_block_that_cannot_be_stored_is_not_built_but_stays_valid() {
+fn a_block_with_receipts_too_large_to_store_is_never_built_but_is_not_invalid_for_that_reason() {
     let code = json!({ "balance": "0", "code": format!("0x{}", hex::encode(LOGGER_CODE)) });
     let mut document = genesis(&[(LOGGER, code)]);
     document["gasLimit"] = json!(1_000_000_000);
@@ -233,7 +241,7 @@ fn a_block_that_cannot_be_stored_is_not_built_but_stays_valid() {
     let mut queue = Queue::new(vec![first.clone(), second.clone(), small.clone()]);
     let built = chain.build(&mut queue);
     assert_eq!(built.block.transactions, [first.clone(), small]);
-    assert_eq!(queue.skipped, [(second.hash(), SkipReason::Logs)]);
+    assert_eq!(queue.skipped, [(second.hash(), SenderSkipReason::Logs)]);
     assert_eq!(queue.discarded, [], "it fits into the next block");
     assert!(built.is_storable(&chain.spec));
 

@@ -4,8 +4,8 @@ use crate::support::*;
 use alloy_consensus::{Header, TxEip1559};
 use alloy_primitives::{Address, Bytes, TxKind, U256, address, hex};
 use axolotl_ledger::{
-    Block, BlockAttributes, CallOutcome, CallRequest, ExecutionError, InvalidBlock, Rules,
-    StateOverride, StateOverrides, TransactionError, Unlimited, call, estimate_gas,
+    Block, BlockAttributes, CallOutcome, CallRequest, EthereumFork, ExecutionError, InvalidBlock,
+    NoTimeLimit, StateOverride, StateOverrides, TransactionError, call, estimate_gas,
 };
 
 const HERE: Address = Address::repeat_byte(0x11);
@@ -48,7 +48,7 @@ fn run(chain: &TestChain, code: &[u8], input: &[u8]) -> CallOutcome {
         &request,
         &overrides,
         CALL_GAS,
-        &Unlimited,
+        &NoTimeLimit,
     )
     .unwrap()
 }
@@ -155,7 +155,7 @@ fn p256_signatures_are_verified_at_0x100() {
                 &request,
                 &none,
                 CALL_GAS,
-                &Unlimited,
+                &NoTimeLimit,
             )
             .unwrap(),
         )
@@ -259,11 +259,11 @@ fn a_transaction_asks_for_16_777_216_gas_at_most() {
     let osaka = chain(Some(0));
     let check =
         |gas, rules| with_gas(gas).check_static(&osaka.spec, rules, &osaka.spec.genesis_params());
-    assert_eq!(check(CAP, Rules::Osaka), Ok(()));
-    assert_eq!(check(CAP + 1, Rules::Osaka), Err(above.clone()));
-    assert_eq!(check(CAP + 1, Rules::Prague), Ok(()));
+    assert_eq!(check(CAP, EthereumFork::Osaka), Ok(()));
+    assert_eq!(check(CAP + 1, EthereumFork::Osaka), Err(above.clone()));
+    assert_eq!(check(CAP + 1, EthereumFork::Prague), Ok(()));
     // The cap comes before the block's limit, as in geth.
-    let far = check(u64::MAX / 2, Rules::Osaka).unwrap_err();
+    let far = check(u64::MAX / 2, EthereumFork::Osaka).unwrap_err();
     assert!(
         matches!(far, TransactionError::GasLimitTooHigh { .. }),
         "{far}"
@@ -290,7 +290,7 @@ fn a_transaction_asks_for_16_777_216_gas_at_most() {
             &request,
             &StateOverrides::new(),
             CALL_GAS,
-            &Unlimited,
+            &NoTimeLimit,
         ),
         Ok(CallOutcome::Success { .. })
     ));
@@ -307,7 +307,7 @@ fn a_transaction_asks_for_16_777_216_gas_at_most() {
         &request,
         &overrides,
         CALL_GAS,
-        &Unlimited,
+        &NoTimeLimit,
     )
     .unwrap_err();
     assert_eq!(
@@ -317,11 +317,11 @@ fn a_transaction_asks_for_16_777_216_gas_at_most() {
 }
 
 #[test]
-fn a_block_follows_the_rules_of_its_own_time_stamp() {
+fn a_blocks_own_timestamp_decides_whether_prague_or_osaka_rules_apply() {
     let switch = GENESIS_TIME + 10;
     let chain = chain(Some(switch));
     let at = |timestamp| BlockAttributes {
-        timestamp,
+        timestamp_secs: timestamp,
         ..chain.attributes()
     };
     let large = with_gas(CAP + 1);
@@ -369,7 +369,7 @@ fn a_block_follows_the_rules_of_its_own_time_stamp() {
             &request,
             &overrides,
             CALL_GAS,
-            &Unlimited,
+            &NoTimeLimit,
         )
         .unwrap();
         assert_eq!(matches!(outcome, CallOutcome::Success { .. }), known);

@@ -10,8 +10,8 @@ use axolotl_common::{
 };
 use axolotl_ledger::{
     Account, Block, BlockAttributes, CallOutcome, CallRequest, Cores, ExecutedBlock,
-    ExecutionError, FlatState, InvalidBlock, SkipReason, StateDiff, StateOverrides, TimeLimit,
-    TransactionError, Tx, Unlimited,
+    ExecutionError, FlatState, InvalidBlock, NoTimeLimit, SenderSkipReason, StateDiff,
+    StateOverrides, TimeLimit, TransactionError, Tx,
     block::{encode_record, requests_hash},
     build_block, call,
     execution::MAX_LOADED_CODE_BYTES,
@@ -60,7 +60,7 @@ pub(crate) fn carry(chain: &mut TestChain, change: ParamsChange) {
     let (record, request) = record(chain, change);
     let built = offer(chain, request);
     assert_eq!(built.block.requests.len(), 1, "{record:?}");
-    let received = Block::decode(&built.bytes, chain.spec.chain.id, &|_| None).unwrap();
+    let received = Block::decode(&built.encoded_block, chain.spec.chain.id, &|_| None).unwrap();
     let executed = chain.execute(received).unwrap();
     assert_same(&built, &executed);
     chain.apply(executed);
@@ -81,7 +81,7 @@ fn left_out(chain: &TestChain, tx: &Tx) -> TransactionError {
     let mut queue = Queue::new(vec![tx.clone()]);
     chain.build(&mut queue);
     match &queue.skipped[..] {
-        [(_, SkipReason::Invalid(why))] => why.clone(),
+        [(_, SenderSkipReason::Invalid(why))] => why.clone(),
         other => panic!("{other:?}"),
     }
 }
@@ -92,7 +92,7 @@ fn zeros(bytes: u32) -> Bytes {
 }
 
 #[test]
-fn gas_limit_and_floor_change_at_their_height() {
+fn changes_of_the_gas_limit_and_the_minimum_base_fee_take_effect_at_their_scheduled_height() {
     let mut chain = TestChain::new(&[]);
     let first = (chain.head.gas_limit, GWEI as u64);
     let next = |chain: &mut TestChain| {
@@ -141,7 +141,7 @@ fn validators_refuse_limits_whose_blocks_could_not_be_stored() {
 }
 
 #[test]
-fn the_recipient_gets_all_fees_and_the_reward() {
+fn the_configured_fee_recipient_gets_all_transaction_fees_and_the_block_reward() {
     let values = json!({ "fee_recipient": TREASURY, "block_reward": "1000" });
     let mut by_record = TestChain::new(&[]);
     carry(&mut by_record, set(values, None));
@@ -171,7 +171,7 @@ fn the_recipient_gets_all_fees_and_the_reward() {
 }
 
 #[test]
-fn contracts_and_calls_have_the_size_limit_of_their_height() {
+fn deployments_and_simulated_calls_obey_the_code_size_limit_in_force_at_their_height() {
     let mut chain = TestChain::new(&[]);
     let creates = |chain: &TestChain| {
         let request = CallRequest {
@@ -186,7 +186,7 @@ fn contracts_and_calls_have_the_size_limit_of_their_height() {
             &request,
             &overrides,
             16_000_000,
-            &Unlimited,
+            &NoTimeLimit,
         );
         matches!(outcome.unwrap(), CallOutcome::Success { .. })
     };
@@ -239,7 +239,7 @@ fn transactions_and_blocks_have_the_size_limits_of_their_height() {
 }
 
 #[test]
-fn roles_can_be_given_before_permissions_are_on() {
+fn account_roles_can_be_granted_before_permissioning_takes_effect() {
     let mut chain = TestChain::new(&[]);
     carry(
         &mut chain,

@@ -2,7 +2,8 @@
 
 use alloy_primitives::{Address, B256, Bytes, TxKind};
 use axolotl_ledger::{
-    Block, Cores, ExecutedBlock, ExecutionError, InvalidBlock, PartialBlock, Role, Tx, Unlimited,
+    AccountRole, Block, Cores, ExecutedBlock, ExecutionError, InvalidBlock, NoTimeLimit,
+    PartialBlock, Tx,
     permissions::{PERMISSIONS_ADDRESS, permissions_code},
 };
 use proptest::{prelude::*, sample::Index};
@@ -53,14 +54,18 @@ fn action() -> impl Strategy<Value = Action> {
 /// A chain with small limits. A `guarded` one also has roles, account rules and a fee recipient.
 fn chain(is_guarded: bool) -> TestChain {
     let contract = |code: Value| json!({ "balance": "0x0", "nonce": "0x1", "code": code });
-    let roles: Map<String, Value> = [Role::Administrator, Role::Deployer, Role::Sender]
-        .into_iter()
-        .zip(0..SENDERS)
-        .map(|(role, sender)| {
-            let slot = user(sender).address().into_word().to_string();
-            (slot, json!(B256::with_last_byte(role as u8)))
-        })
-        .collect();
+    let roles: Map<String, Value> = [
+        AccountRole::Administrator,
+        AccountRole::Deployer,
+        AccountRole::Sender,
+    ]
+    .into_iter()
+    .zip(0..SENDERS)
+    .map(|(role, sender)| {
+        let slot = user(sender).address().into_word().to_string();
+        (slot, json!(B256::with_last_byte(role as u8)))
+    })
+    .collect();
 
     let mut document = genesis(&[
         (STORER, contract(json!(Bytes::from(storer())))),
@@ -131,13 +136,13 @@ fn execute_in_parts(
         &chain.state,
         chain.governance(),
         Block::new(block.header.clone(), first, Vec::new()),
-        &Unlimited,
+        &NoTimeLimit,
     )?;
     for range in ends.windows(2) {
         let part = block.transactions[range[0]..range[1]].to_vec();
-        partial = partial.extend(&chain.spec, &chain.state, part, &Unlimited)?;
+        partial = partial.extend(&chain.spec, &chain.state, part, &NoTimeLimit)?;
     }
-    partial.finish(&chain.state, &Unlimited, Cores::ONE)
+    partial.finish(&chain.state, &NoTimeLimit, Cores::ONE)
 }
 
 /// Checks one split of the block with these transactions, and returns the block's verdict.
@@ -171,7 +176,7 @@ fn check_split(
 }
 
 #[test]
-fn all_parts_share_the_gas_the_logs_and_the_bytes_of_one_block() {
+fn a_block_executed_in_parts_has_one_gas_log_and_size_limit_for_all_parts() {
     let verdict = |action, count| check_split(false, &vec![(0, action); count], vec![1, 2]);
     for action in [
         Action::BurnGas,
@@ -199,7 +204,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
     #[test]
-    fn any_split_of_any_block_gets_the_verdict_and_result_of_the_whole_block(
+    fn a_block_executed_in_parts_has_the_same_validity_and_result_as_when_executed_whole(
         is_guarded: bool,
         actions in prop::collection::vec((0..SENDERS, action()), 0..20),
         cuts in prop::collection::vec(any::<Index>(), 0..8),

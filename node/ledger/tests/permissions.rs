@@ -5,8 +5,8 @@ use std::sync::Arc;
 use alloy_primitives::{Address, B256, Bytes, TxKind, U256, hex, keccak256};
 use axolotl_common::genesis::GenesisDocument;
 use axolotl_ledger::{
-    CallError, CallRequest, ChainSpec, ExecutionError, FieldFault, InvalidBlock, Role, SkipReason,
-    StateOverrides, TransactionError, Unlimited, estimate_gas,
+    AccountRole, CallError, CallRequest, ChainSpec, ExecutionError, FieldFault, InvalidBlock,
+    NoTimeLimit, SenderSkipReason, StateOverrides, TransactionError, estimate_gas,
     permissions::{PERMISSIONS_ADDRESS, permissions_code},
 };
 use serde_json::{Value, json};
@@ -26,7 +26,7 @@ fn factory() -> Vec<u8> {
 
 const FACTORY: Address = Address::repeat_byte(0xfa);
 
-fn document(roles: &[(Address, Role)]) -> Value {
+fn document(roles: &[(Address, AccountRole)]) -> Value {
     let slots = roles.iter().map(|(account, role)| {
         let value = B256::with_last_byte(*role as u8);
         (account.into_word().to_string(), json!(value))
@@ -45,9 +45,9 @@ fn document(roles: &[(Address, Role)]) -> Value {
 
 fn chain() -> TestChain {
     TestChain::of(document(&[
-        (user(ADMINISTRATOR).address(), Role::Administrator),
-        (user(DEPLOYER).address(), Role::Deployer),
-        (user(SENDER).address(), Role::Sender),
+        (user(ADMINISTRATOR).address(), AccountRole::Administrator),
+        (user(DEPLOYER).address(), AccountRole::Deployer),
+        (user(SENDER).address(), AccountRole::Sender),
     ]))
 }
 
@@ -78,7 +78,7 @@ fn every_validator_refuses_the_block_of_a_proposer_that_includes_an_unlisted_sen
     let sender = user(STRANGER).address();
     let why = TransactionError::SenderNotPermitted { sender };
     assert!(!why.is_final());
-    let skipped = SkipReason::Invalid(why.clone());
+    let skipped = SenderSkipReason::Invalid(why.clone());
     assert_eq!(queue.skipped, [(tx.hash(), skipped)]);
 
     // The liar ignores the roles; everything else in its block is right.
@@ -118,7 +118,7 @@ fn only_deployers_create_contracts_also_by_factories() {
     chain.build(&mut queue);
     let sender = user(SENDER).address();
     let why = TransactionError::DeployerNotPermitted { sender };
-    assert_eq!(queue.skipped[0].1, SkipReason::Invalid(why.clone()));
+    assert_eq!(queue.skipped[0].1, SenderSkipReason::Invalid(why.clone()));
 
     let request = CallRequest {
         from: sender,
@@ -128,12 +128,12 @@ fn only_deployers_create_contracts_also_by_factories() {
     let (spec, head, state) = (&chain.spec, &chain.head, &chain.state);
     let overrides = StateOverrides::default();
     let gas = 1_000_000;
-    let estimated = estimate_gas(spec, head, state, &request, &overrides, gas, &Unlimited);
+    let estimated = estimate_gas(spec, head, state, &request, &overrides, gas, &NoTimeLimit);
     assert_eq!(estimated.unwrap_err(), CallError::Transaction { why, gas });
 }
 
 #[test]
-fn a_change_counts_from_the_next_transaction_on() {
+fn a_role_change_takes_effect_from_the_next_transaction() {
     let mut chain = chain();
     let stranger = user(STRANGER).address();
     let input = set_role(stranger, 1);
@@ -142,18 +142,19 @@ fn a_change_counts_from_the_next_transaction_on() {
     let built = chain.add(vec![listed, sent]);
     assert!(built.receipts.iter().all(|receipt| receipt.success));
     assert_eq!(built.receipts[0].logs.len(), 1);
-    let role =
-        |chain: &TestChain| Role::of(&chain.spec.genesis_params(), &chain.state, stranger).unwrap();
-    assert_eq!(role(&chain), Role::Sender);
+    let role = |chain: &TestChain| {
+        AccountRole::of(&chain.spec.genesis_params(), &chain.state, stranger).unwrap()
+    };
+    assert_eq!(role(&chain), AccountRole::Sender);
     assert!(change(&mut chain, ADMINISTRATOR, stranger, 0));
-    assert_eq!(role(&chain), Role::Nobody);
+    assert_eq!(role(&chain), AccountRole::Nobody);
     // The zero address is everybody.
     assert!(change(&mut chain, ADMINISTRATOR, Address::ZERO, 2));
-    assert_eq!(role(&chain), Role::Deployer);
+    assert_eq!(role(&chain), AccountRole::Deployer);
 }
 
 #[test]
-fn nobody_locks_everybody_out() {
+fn only_administrators_assign_roles_and_none_can_remove_its_own_role() {
     let mut chain = chain();
     let (administrator, sender) = (user(ADMINISTRATOR).address(), user(SENDER).address());
     assert!(!change(&mut chain, SENDER, sender, 3), "no administrator");
@@ -165,7 +166,7 @@ fn nobody_locks_everybody_out() {
 }
 
 #[test]
-fn a_genesis_with_lists_names_an_administrator() {
+fn a_permissioned_genesis_needs_an_administrator_and_the_right_contract_code() {
     let faults = |document: Value| {
         let document = GenesisDocument::from_value(document).unwrap();
         let error = ChainSpec::from_document(document).unwrap_err();
@@ -175,13 +176,13 @@ fn a_genesis_with_lists_names_an_administrator() {
             .map(|fault| fault.why)
             .collect::<Vec<_>>()
     };
-    let all = (Address::ZERO, Role::Administrator);
-    let deployer = (user(DEPLOYER).address(), Role::Deployer);
+    let all = (Address::ZERO, AccountRole::Administrator);
+    let deployer = (user(DEPLOYER).address(), AccountRole::Deployer);
     assert_eq!(
         faults(document(&[all, deployer])),
         [FieldFault::NoAdministrator]
     );
-    let mut other = document(&[(user(ADMINISTRATOR).address(), Role::Administrator)]);
+    let mut other = document(&[(user(ADMINISTRATOR).address(), AccountRole::Administrator)]);
     other["alloc"][PERMISSIONS_ADDRESS.to_string()]["code"] = "0x00".into();
     assert_eq!(faults(other), [FieldFault::PermissionsCode]);
 }

@@ -31,7 +31,7 @@ fn record(chain: &TestChain) -> EpochRecord {
 }
 
 #[test]
-fn a_block_carries_a_record_that_succeeds_its_epoch() {
+fn a_block_carries_at_most_one_record_for_the_next_epoch() {
     let chain = TestChain::new(&[]);
     let signed = record(&chain).sign(&chain.spec.chain, &authority());
     let attributes = BlockAttributes {
@@ -41,7 +41,7 @@ fn a_block_carries_a_record_that_succeeds_its_epoch() {
     let built = chain.build_with(attributes, &mut Queue::default()).unwrap();
     assert_eq!(built.block.requests.len(), 1);
     assert_eq!(built.block.record(), Some(signed));
-    let received = Block::decode(&built.bytes, chain.spec.chain.id, &|_| None).unwrap();
+    let received = Block::decode(&built.encoded_block, chain.spec.chain.id, &|_| None).unwrap();
     assert_same(&built, &chain.execute(received).unwrap());
     // Two are refused when another puts them in.
     let mut requests = built.block.requests.clone();
@@ -151,7 +151,7 @@ fn the_first_block_of_a_recovery_epoch_carries_its_record() {
         };
         let built = chain.build_with(attributes, &mut Queue::default()).unwrap();
         assert_eq!(built.block.record(), Some(good.clone()));
-        let received = Block::decode(&built.bytes, chain.spec.chain.id, &|_| None).unwrap();
+        let received = Block::decode(&built.encoded_block, chain.spec.chain.id, &|_| None).unwrap();
         assert_same(&built, &chain.execute(received).unwrap());
 
         let with = |requests: Vec<Bytes>| {
@@ -258,8 +258,8 @@ fn a_record_takes_no_room_from_transactions() {
     let built = chain.build(&mut Queue::new(txs));
     assert_eq!(built.block.transactions, plain.block.transactions);
     assert!(plain.block.transactions.len() > 4);
-    let most = axolotl_ledger::params::max_encoded_bytes(chain.spec.max_block_bytes as u64);
-    assert!(built.bytes.len() > 100_000 && built.bytes.len() <= most);
+    let most = axolotl_ledger::params::max_encoded_bytes(chain.spec.initial_max_block_bytes as u64);
+    assert!(built.encoded_block.len() > 100_000 && built.encoded_block.len() <= most);
     chain.execute(built.block.clone()).unwrap();
 
     // But the record has a limit of its own.

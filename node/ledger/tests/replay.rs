@@ -7,9 +7,10 @@ use alloy_consensus::{Header, Transaction as _, TxLegacy};
 use alloy_primitives::{Address, B256, Bytes, TxKind, U256};
 use alloy_rpc_types_trace::geth::{CallConfig, GethDebugTracingOptions, GethTrace};
 use axolotl_ledger::{
-    CallOutcome, CallRequest, ExecutedBlock, ExecutionError, InvalidBlock, MemoryState, Replay,
-    Simulated, SimulatedBlock, Simulation, SkipReason, StateOverride, StateOverrides, StepSink,
-    TraceError, TraceLimits, TraceMemory, TransactionError, Unlimited, simulate,
+    BlockReplay, BlockToSimulate, CallOutcome, CallRequest, ExecutedBlock, ExecutionError,
+    InvalidBlock, MemoryState, NoTimeLimit, SenderSkipReason, SimulatedBlockResult,
+    SimulationContext, StateOverride, StateOverrides, StepSink, TraceError, TraceLimits,
+    TraceMemory, TransactionError, simulate,
     state::{account_key, accounts_page, slot_key, slots_page},
     update_root,
 };
@@ -71,14 +72,14 @@ fn a_replay_changes_what_the_block_changed() {
         let (block, before) = varied(&mut chain);
         let (memory, header) = (Left(Cell::new(1 << 30)), &block.block.header);
         let limits = TraceLimits {
-            time: &Unlimited,
-            memory: &memory,
+            time_limit: &NoTimeLimit,
+            memory_budget: &memory,
         };
         // Traced or not, each transaction leaves the state that the next one needs.
         for traced in [0, 3, 6] {
             let place = (header, block.hash);
             let mut replay =
-                Replay::new(&chain.spec, place, &before, call_tracer(), limits).unwrap();
+                BlockReplay::new(&chain.spec, place, &before, call_tracer(), limits).unwrap();
             for (index, tx) in block.block.transactions.iter().enumerate() {
                 if index >= traced {
                     replay.skip(tx).unwrap();
@@ -108,11 +109,11 @@ fn a_selfdestruct_to_itself_appears_in_the_trace() {
     let block = chain.add(vec![tx]);
     let memory = Left(Cell::new(1 << 20));
     let limits = TraceLimits {
-        time: &Unlimited,
-        memory: &memory,
+        time_limit: &NoTimeLimit,
+        memory_budget: &memory,
     };
     let place = (&block.block.header, block.hash);
-    let mut replay = Replay::new(&chain.spec, place, &before, call_tracer(), limits).unwrap();
+    let mut replay = BlockReplay::new(&chain.spec, place, &before, call_tracer(), limits).unwrap();
     let trace = replay.trace(&block.block.transactions[0]).unwrap();
     let GethTrace::CallTracer(frame) = trace else {
         panic!("not what was asked for");
@@ -133,11 +134,11 @@ fn a_trace_stops_at_its_memory_limit() {
     let place = (&block.block.header, block.hash);
     let memory = Left(Cell::new(4 << 20));
     let limits = TraceLimits {
-        time: &Unlimited,
-        memory: &memory,
+        time_limit: &NoTimeLimit,
+        memory_budget: &memory,
     };
     let steps = GethDebugTracingOptions::default();
-    let mut replay = Replay::new(&chain.spec, place, &before, steps, limits).unwrap();
+    let mut replay = BlockReplay::new(&chain.spec, place, &before, steps, limits).unwrap();
     let [ref first @ .., ref endless, _] = block.block.transactions[..] else {
         panic!("{:?}", block.block);
     };
@@ -150,10 +151,10 @@ fn a_trace_stops_at_its_memory_limit() {
 
     let none = Left(Cell::new(0));
     let limits = TraceLimits {
-        memory: &none,
+        memory_budget: &none,
         ..limits
     };
-    let mut replay = Replay::new(&chain.spec, place, &before, call_tracer(), limits).unwrap();
+    let mut replay = BlockReplay::new(&chain.spec, place, &before, call_tracer(), limits).unwrap();
     assert_eq!(replay.trace(&first[0]).unwrap_err(), TraceError::TooLarge);
 }
 
@@ -163,21 +164,21 @@ fn simulated(
     state: &MemoryState,
     (parent, parent_hash): (&Header, B256),
     validates: bool,
-    blocks: Vec<SimulatedBlock>,
-) -> Vec<Simulated> {
-    let simulation = Simulation {
+    blocks: Vec<BlockToSimulate>,
+) -> Vec<SimulatedBlockResult> {
+    let simulation = SimulationContext {
         spec: &chain.spec,
         parent,
         parent_hash,
-        state,
-        validates,
+        parent_state: state,
+        validates_calls: validates,
         logs_transfers: !validates,
-        gas_cap: u64::MAX,
+        total_gas_cap: u64::MAX,
     };
     let memory = Left(Cell::new(1 << 30));
     let limits = TraceLimits {
-        time: &Unlimited,
-        memory: &memory,
+        time_limit: &NoTimeLimit,
+        memory_budget: &memory,
     };
     simulate(&simulation, blocks, limits).unwrap()
 }
@@ -199,7 +200,7 @@ fn a_simulation_with_the_calls_of_a_block_gives_its_state() {
         nonce: Some(tx.nonce()),
         ..CallRequest::default()
     });
-    let wanted = SimulatedBlock {
+    let wanted = BlockToSimulate {
         header: Header {
             number: real.number,
             timestamp: real.timestamp,
@@ -208,7 +209,7 @@ fn a_simulation_with_the_calls_of_a_block_gives_its_state() {
             mix_hash: real.mix_hash,
             ..Header::default()
         },
-        overrides: StateOverrides::new(),
+        state_overrides: StateOverrides::new(),
         calls: calls.collect(),
     };
     let parent = (&parent.0, parent.1);
@@ -234,14 +235,14 @@ fn simulated_blocks_see_those_before_them() {
         input,
         ..CallRequest::default()
     };
-    let block = |number, account, pretended, calls| SimulatedBlock {
+    let block = |number, account, pretended, calls| BlockToSimulate {
         header: Header {
             number,
             timestamp: chain.head.timestamp + number,
             gas_limit: chain.head.gas_limit,
             ..Header::default()
         },
-        overrides: [(account, pretended)].into(),
+        state_overrides: [(account, pretended)].into(),
         calls,
     };
     let rich = StateOverride {
@@ -271,12 +272,12 @@ fn simulated_blocks_see_those_before_them() {
     };
     assert_eq!(second.header.parent_hash, first.hash);
     assert_eq!(first.header.parent_hash, chain.hash);
-    assert_eq!(first.calls[0].logs.len(), 1, "its own");
-    let transfer = &first.calls[1].logs[0].1;
+    assert_eq!(first.call_results[0].logs.len(), 1, "its own");
+    let transfer = &first.call_results[1].logs[0].1;
     assert_eq!(transfer.topics()[1], poor.into_word());
     assert_eq!(transfer.topics()[2], SOMEONE.into_word());
     assert_eq!(transfer.data.data[..], U256::from(7).to_be_bytes::<32>());
-    match &second.calls[0].outcome {
+    match &second.call_results[0].outcome {
         CallOutcome::Success { output, .. } => {
             assert_eq!(output[..], U256::from(42).to_be_bytes::<32>());
         }
@@ -325,7 +326,7 @@ fn pages_of_accounts_and_slots_add_up_to_the_state() {
 }
 
 #[test]
-fn the_genesis_decides_on_transactions_for_every_chain() {
+fn a_genesis_setting_decides_whether_transactions_without_a_chain_id_are_valid() {
     let tx = decode(&sign_legacy(
         &user(0),
         TxLegacy {
@@ -348,7 +349,7 @@ fn the_genesis_decides_on_transactions_for_every_chain() {
     let mut source = Queue::new(vec![tx.clone()]);
     let empty = closed.build(&mut source);
     assert!(empty.block.transactions.is_empty());
-    let why = SkipReason::Invalid(TransactionError::NotReplayProtected);
+    let why = SenderSkipReason::Invalid(TransactionError::NotReplayProtected);
     assert_eq!(source.skipped, [(tx.hash(), why)]);
     assert_eq!(source.discarded.len(), 1, "it can never be in a block");
 

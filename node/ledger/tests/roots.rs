@@ -15,9 +15,9 @@ use crate::support::*;
 use alloy_primitives::{Address, B256, Bytes, TxKind, U256, keccak256};
 use alloy_trie::{Nibbles, proof::verify_proof};
 use axolotl_ledger::{
-    Account, Cores, FlatState, MemoryState, Overlay, StateDiff, StateError, Tx,
+    Account, Cores, FlatState, MemoryState, StateDiff, StateError, StateOverlay, Tx,
     state::{
-        BUCKET_LEAVES, Branch, BranchKey, StateBuilder, account_key, prove_account, prove_slot,
+        BUCKET_LEAVES, BranchKey, StateBuilder, TrieBranch, account_key, prove_account, prove_slot,
         stored_root, update_tries,
     },
     state_root_from_scratch, update_root,
@@ -30,7 +30,7 @@ use serde_json::json;
 fn apply(state: &mut MemoryState, mut diff: StateDiff) -> B256 {
     let mut in_parallel = diff.clone();
     let root = update_root(state, &mut diff).unwrap();
-    let scratch = state_root_from_scratch(&Overlay::new(state, &diff)).unwrap();
+    let scratch = state_root_from_scratch(&StateOverlay::new(state, &diff)).unwrap();
     assert_eq!(root, scratch);
     let inverse = diff.inverse(state).unwrap();
     let tries = update_tries(state, &mut in_parallel, Cores::new(4)).unwrap();
@@ -136,7 +136,7 @@ fn roots_stay_correct_as_storage_grows_and_shrinks() {
 }
 
 #[test]
-fn prefixes_gain_and_lose_their_last_branch() {
+fn roots_and_proofs_stay_correct_as_keys_with_long_shared_prefixes_come_and_go() {
     let mut state = MemoryState::default();
     let mut set = |changes: &[BTreeMap<B256, U256>]| {
         let mut diff = StateDiff::default();
@@ -239,14 +239,14 @@ impl FlatState for Counted {
         self.state.storage_from(account, lo, hi, &mut count)
     }
 
-    fn branch(&self, key: &BranchKey) -> Result<Option<Arc<Branch>>, StateError> {
+    fn branch(&self, key: &BranchKey) -> Result<Option<Arc<TrieBranch>>, StateError> {
         self.branches.fetch_add(1, Ordering::Relaxed);
         self.state.branch(key)
     }
 }
 
 #[test]
-fn a_change_reads_one_bucket_however_large_the_state() {
+fn changing_one_slot_reads_a_bounded_number_of_trie_nodes_however_large_the_state() {
     for slots in [100, 1_000, 50_000] {
         let mut counted = Counted::default();
         let mut diff = StateDiff::default();
@@ -278,11 +278,11 @@ fn stored_branches_are_read_as_they_were_written() {
     assert!(branches.len() > 200, "{}", branches.len());
     for branch in &branches {
         let bytes = branch.encode();
-        assert_eq!(Branch::decode(&bytes).unwrap(), ***branch);
+        assert_eq!(TrieBranch::decode(&bytes).unwrap(), ***branch);
         for cut in [0, 1, 2, bytes.len() - 1] {
-            assert!(Branch::decode(&bytes[..cut]).is_err());
+            assert!(TrieBranch::decode(&bytes[..cut]).is_err());
         }
-        assert!(Branch::decode(&[&bytes[..], &[0]].concat()).is_err());
+        assert!(TrieBranch::decode(&[&bytes[..], &[0]].concat()).is_err());
     }
     let keys: std::collections::BTreeSet<_> = diff.branches.keys().map(BranchKey::encode).collect();
     assert_eq!(keys.len(), diff.branches.len());
@@ -405,8 +405,18 @@ fn a_contract_that_selfdestructs_in_its_creation_leaves_no_state() {
     let built = chain.add(vec![tx]);
     assert!(built.receipts[0].success);
     assert_eq!(chain.state.account(&account_key(&address)).unwrap(), None);
-    assert!(!built.diff.accounts.contains_key(&account_key(&address)));
-    assert!(!built.diff.storage.contains_key(&account_key(&address)));
+    assert!(
+        !built
+            .state_diff
+            .accounts
+            .contains_key(&account_key(&address))
+    );
+    assert!(
+        !built
+            .state_diff
+            .storage
+            .contains_key(&account_key(&address))
+    );
 }
 
 #[test]
@@ -464,7 +474,7 @@ fn an_empty_genesis_account_is_removed_when_touched() {
     assert!(chain.state.account(&key).unwrap().is_some());
     let touch = chain.tx(0, TxKind::Call(empty), 0, Bytes::new(), 50_000);
     let built = chain.add(vec![touch]);
-    assert_eq!(built.diff.accounts.get(&key), Some(&None));
+    assert_eq!(built.state_diff.accounts.get(&key), Some(&None));
     assert_eq!(chain.state.account(&key).unwrap(), None);
     assert_eq!(
         chain.head.state_root,
@@ -474,7 +484,7 @@ fn an_empty_genesis_account_is_removed_when_touched() {
 
 /// Enough keys for several cores: in the trie of accounts, in one storage trie, and in many small ones.
 #[test]
-fn several_cores_give_the_same_tries() {
+fn diffs_large_enough_for_parallel_hashing_give_correct_tries() {
     let key = |number: u64| alloy_primitives::keccak256(number.to_be_bytes());
     let mut state = MemoryState::default();
     // Fills, changes and extends, removes most.

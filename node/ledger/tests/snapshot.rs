@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use alloy_primitives::{B256, Bytes, U256, keccak256};
 use axolotl_ledger::{
     Account, FlatState, MemoryState, StateDiff,
-    snapshot::{Download, Part, PartError, PartLimits, PartRequest, Progress, read_part},
+    snapshot::{Download, Part, PartRequest, Progress, StatePartError, StatePartLimits, read_part},
     update_root,
 };
 use proptest::prelude::*;
@@ -58,7 +58,7 @@ fn state(accounts: u64, contracts: &[(u64, usize)]) -> (MemoryState, B256) {
 fn copy(
     from: &MemoryState,
     root: B256,
-    limits: PartLimits,
+    limits: StatePartLimits,
     meddle: &mut dyn FnMut(usize, Part) -> Option<Part>,
 ) -> (MemoryState, usize) {
     let mut copy = MemoryState::default();
@@ -78,29 +78,29 @@ fn copy(
             Some(part) => {
                 let has_code = |hash: &B256| copy.code(hash).unwrap().is_some();
                 let before = download.clone();
-                match download.take(&request, part, &has_code) {
+                match download.verify_and_accept(&request, part, &has_code) {
                     Ok(diff) => copy.apply(&diff),
                     Err(_) => {
                         assert_eq!(download, before);
                         wrong += 1;
-                        download.give_back(request);
+                        download.requeue(request);
                     }
                 }
             }
         }
-        assert!(download.progress().share >= last_share);
-        last_share = download.progress().share;
+        assert!(download.progress().completed_share_q32 >= last_share);
+        last_share = download.progress().completed_share_q32;
     }
     assert!(download.is_complete());
-    assert_eq!(download.progress().share, Progress::WHOLE);
+    assert_eq!(download.progress().completed_share_q32, Progress::WHOLE);
     copy.apply(&download.finish());
     (copy, wrong)
 }
 
-const SMALL: PartLimits = PartLimits {
-    leaves: 20,
-    storage_bytes: 2_000,
-    code_bytes: 3,
+const SMALL: StatePartLimits = StatePartLimits {
+    max_leaves: 20,
+    max_storage_bytes: 2_000,
+    max_code_bytes: 3,
 };
 
 #[test]
@@ -117,7 +117,7 @@ fn a_copied_state_equals_its_source() {
     for accounts in [0, 1, 16, 17, 300, 5_000] {
         for (contracts, limits) in [
             (&contracts[..], SMALL),
-            (&contracts[..], PartLimits::default()),
+            (&contracts[..], StatePartLimits::default()),
             (&[], SMALL),
         ] {
             let (state, root) = state(accounts, contracts);
@@ -129,7 +129,7 @@ fn a_copied_state_equals_its_source() {
 }
 
 #[test]
-fn an_empty_slot_of_a_branch_is_no_child() {
+fn state_sync_rejects_a_trie_branch_that_lists_an_empty_slot_as_a_child() {
     let (state, root) = state(22, &[]);
     let (copy, wrong) = copy(&state, root, SMALL, &mut |number, mut part| {
         if let (1, Part::Branch { children, .. }) = (number, &mut part) {
@@ -148,9 +148,9 @@ fn code_too_large_for_one_response_is_split() {
     // 8 different codes of 3 bytes each.
     let (state, root) = state(3, &[(0, 0); 12]);
     for (code_bytes, expected) in [(0, 8), (3, 8), (8, 4), (24, 1)] {
-        let limits = PartLimits {
-            code_bytes,
-            ..PartLimits::default()
+        let limits = StatePartLimits {
+            max_code_bytes: code_bytes,
+            ..StatePartLimits::default()
         };
         let mut answers = 0;
         let (copy, wrong) = copy(&state, root, limits, &mut |_, part| {
@@ -164,11 +164,13 @@ fn code_too_large_for_one_response_is_split() {
     let mut download = Download::new(root);
     let request = download.next_request().unwrap();
     let part = read_part(&state, &request, SMALL).unwrap().unwrap();
-    download.take(&request, part, &|_| false).unwrap();
+    download
+        .verify_and_accept(&request, part, &|_| false)
+        .unwrap();
     let request = download.next_request().unwrap();
     assert!(matches!(request, PartRequest::Code(_)), "{request:?}");
-    let error = download.take(&request, Part::Code(Vec::new()), &|_| false);
-    assert_eq!(error, Err(PartError::Malformed));
+    let error = download.verify_and_accept(&request, Part::Code(Vec::new()), &|_| false);
+    assert_eq!(error, Err(StatePartError::Malformed));
 }
 
 #[test]
@@ -178,12 +180,12 @@ fn a_response_to_another_request_is_refused() {
     let request = download.next_request().unwrap();
     let part = read_part(&state, &request, SMALL).unwrap().unwrap();
     let take = |download: &mut Download, request: &PartRequest, part| {
-        download.take(request, part, &|_| false)
+        download.verify_and_accept(request, part, &|_| false)
     };
     let error = take(&mut download, &request, Part::Code(Vec::new()));
-    assert_eq!(error, Err(PartError::Kind));
+    assert_eq!(error, Err(StatePartError::Kind));
     let error = take(&mut download, &request, Part::Accounts(Vec::new()));
-    assert_eq!(error, Err(PartError::Hash));
+    assert_eq!(error, Err(StatePartError::Hash));
     assert_eq!(
         take(&mut download, &request, part.clone()),
         Ok(StateDiff::default())
@@ -196,11 +198,11 @@ fn a_response_to_another_request_is_refused() {
     let below = download.next_request().unwrap();
     let whole = read_part(&state, &request, SMALL).unwrap().unwrap();
     let error = take(&mut download, &below, whole);
-    assert_eq!(error, Err(PartError::Malformed));
+    assert_eq!(error, Err(StatePartError::Malformed));
 }
 
 #[test]
-fn a_part_counts_only_for_the_state_that_it_was_verified_for() {
+fn a_state_chunk_verified_for_one_root_is_ignored_by_a_download_of_another_root() {
     let ((state, root), (_, other_root)) = (state(10, &[]), state(11, &[]));
     let (mut download, mut other) = (Download::new(root), Download::new(other_root));
     let request = download.next_request().unwrap();
@@ -213,7 +215,7 @@ fn a_part_counts_only_for_the_state_that_it_was_verified_for() {
 }
 
 #[test]
-fn what_nobody_can_have_is_not_answered() {
+fn requests_for_unknown_code_too_many_hashes_or_an_invalid_prefix_get_no_data() {
     let (state, _) = state(10, &[(5, 0)]);
     let unknown = PartRequest::Code(vec![[7; 32]]);
     assert_eq!(read_part(&state, &unknown, SMALL).unwrap(), None);

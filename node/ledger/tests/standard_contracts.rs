@@ -10,8 +10,8 @@ use std::{env, fs, path::Path};
 use alloy_dyn_abi::DynSolValue::{self, Array, Bool, Tuple};
 use alloy_primitives::{Address, B256, Bytes, TxKind, U256, hex, keccak256};
 use axolotl_ledger::{
-    CallOutcome, CallRequest, FlatState, StateOverrides, Unlimited, call,
-    standard_contracts::{self, CREATE2_DEPLOYER, MULTICALL3, Selection},
+    CallOutcome, CallRequest, FlatState, NoTimeLimit, StateOverrides, call,
+    standard_contracts::{self, CREATE2_DEPLOYER, MULTICALL3, StandardContractSelection},
     state::account_key,
 };
 use serde_json::json;
@@ -50,12 +50,15 @@ fn chain() -> TestChain {
     ]);
     assert!(standard_contracts::are_missing_in(
         &document,
-        Selection::All
+        StandardContractSelection::All
     ));
-    standard_contracts::add_to(document["alloc"].as_object_mut().unwrap(), Selection::All);
+    standard_contracts::add_to(
+        document["alloc"].as_object_mut().unwrap(),
+        StandardContractSelection::All,
+    );
     assert!(!standard_contracts::are_missing_in(
         &document,
-        Selection::All
+        StandardContractSelection::All
     ));
     let mut chain = TestChain::of(document);
     chain.add(Vec::new());
@@ -82,7 +85,7 @@ fn run(chain: &TestChain, to: Address, value: u64, input: &[u8]) -> Result<Vec<u
         &request,
         &overrides,
         16_000_000,
-        &Unlimited,
+        &NoTimeLimit,
     )
     .unwrap()
     {
@@ -137,7 +140,7 @@ fn balance(chain: &TestChain, address: Address) -> U256 {
 }
 
 #[test]
-fn the_code_is_that_of_the_sources() {
+fn the_checked_in_bytecode_matches_the_assembled_sources() {
     for name in ["create2_deployer", "multicall3"] {
         let path = Path::new("src/standard_contracts").join(format!("{name}.evm"));
         let code = format!(
@@ -157,7 +160,7 @@ fn the_code_is_that_of_the_sources() {
 }
 
 #[test]
-fn the_deployer_creates_at_the_address_of_eip_1014() {
+fn the_create2_deployer_creates_contracts_at_the_eip_1014_address() {
     let (mut chain, deployer) = (chain(), CREATE2_DEPLOYER.address);
     let (salt, creation) = (B256::repeat_byte(7), deploy(&storer()));
     let request = [salt.as_slice(), &creation].concat();
@@ -188,7 +191,7 @@ fn the_deployer_creates_at_the_address_of_eip_1014() {
 }
 
 #[test]
-fn getters_describe_the_block() {
+fn multicall3_getters_return_the_block_context_and_are_not_payable() {
     let chain = chain();
     let head = &chain.head;
     for (signature, arguments, expected) in [
@@ -200,7 +203,7 @@ fn getters_describe_the_block() {
         (
             "getBlockHash(uint256)",
             vec![number(0)],
-            hash(chain.spec.genesis_hash_block()),
+            hash(chain.spec.genesis_block_hash()),
         ),
         ("getBlockHash(uint256)", vec![number(2)], hash(B256::ZERO)),
         ("getBlockNumber()", vec![], number(2)),
@@ -321,14 +324,14 @@ fn batches_return_each_result_or_revert() {
 }
 
 #[test]
-fn only_gas_bounds_a_batch() {
+fn multicall3_accepts_batches_with_many_calls_or_large_inputs() {
     let chain = chain();
     check_batch(&chain, &vec![(ECHO, vec![1; 4]); 1_500]);
     check_batch(&chain, &[(ECHO, vec![1; 200_000])]);
 }
 
 #[test]
-fn values_reach_their_targets_and_must_add_up() {
+fn multicall3_forwards_each_value_and_reverts_unless_they_sum_to_the_value_sent() {
     let mut chain = chain();
     let entry = |target: Address, value: U256| {
         Tuple(vec![target.into(), Bool(true), value.into(), bytes(&[])])

@@ -5,7 +5,7 @@ use alloy_consensus::{SignableTransaction, TxEip1559, TxEip7702, TxLegacy};
 use alloy_eips::eip2718::Encodable2718;
 use alloy_primitives::{Address, Bytes, Signature, TxKind, U256, address, hex, keccak256};
 use axolotl_common::{ChainId, limits::MAX_MAX_TRANSACTION_BYTES};
-use axolotl_ledger::{Rules, SkipReason, Transaction, TransactionError};
+use axolotl_ledger::{EthereumFork, SenderSkipReason, Transaction, TransactionError};
 
 const HERE: TxKind = TxKind::Call(Address::repeat_byte(0x11));
 
@@ -115,8 +115,12 @@ fn static_checks_fail_with_geths_messages() {
     let chain = TestChain::new(&[]);
     let check = |tx: TxEip1559| {
         let tx = decode(&sign_1559(&user(0), tx));
-        tx.check_static(&chain.spec, Rules::Prague, &chain.spec.genesis_params())
-            .map_err(|e| e.to_string())
+        tx.check_static(
+            &chain.spec,
+            EthereumFork::Prague,
+            &chain.spec.genesis_params(),
+        )
+        .map_err(|e| e.to_string())
     };
     let sender = user(0).address();
     assert_eq!(check(transfer(0, HERE)), Ok(()));
@@ -189,7 +193,11 @@ fn static_checks_fail_with_geths_messages() {
     ));
     assert_eq!(
         nothing_set
-            .check_static(&chain.spec, Rules::Osaka, &chain.spec.genesis_params())
+            .check_static(
+                &chain.spec,
+                EthereumFork::Osaka,
+                &chain.spec.genesis_params()
+            )
             .unwrap_err()
             .to_string(),
         format!("EIP-7702 transaction with empty auth list (sender {sender})")
@@ -219,9 +227,11 @@ fn intrinsic_gas_is_that_of_execution() {
             ))
         };
         let mut least = 21_000;
-        while let Err(error) =
-            with(least, 0).check_static(&chain.spec, Rules::Osaka, &chain.spec.genesis_params())
-        {
+        while let Err(error) = with(least, 0).check_static(
+            &chain.spec,
+            EthereumFork::Osaka,
+            &chain.spec.genesis_params(),
+        ) {
             least = match error {
                 TransactionError::IntrinsicGas { want, .. }
                 | TransactionError::FloorDataGas { want, .. } => want,
@@ -236,7 +246,7 @@ fn intrinsic_gas_is_that_of_execution() {
         assert!(
             matches!(
                 why,
-                SkipReason::Invalid(
+                SenderSkipReason::Invalid(
                     TransactionError::IntrinsicGas { .. } | TransactionError::FloorDataGas { .. }
                 )
             ),

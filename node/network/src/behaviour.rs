@@ -13,8 +13,8 @@ use super::{
     NetworkError,
     codec::{LimitedCodec, TransactionsRequest, TransactionsResponse, WireStatus},
     connection::ProcessId,
-    guard::Guarded,
-    handshakes::Handshakes,
+    guard::InboundStreamGuard,
+    handshakes::HandshakeLimiter,
     limits::{
         GOSSIP_DUPLICATE_TIME, GOSSIP_FRAME_SLACK_BYTES, GOSSIP_HEARTBEAT, GOSSIP_LISTED_MESSAGES,
         GOSSIP_QUEUE_PER_PEER, GOSSIP_SEND_TIMEOUT, GOSSIP_UNWANTED_BYTES, MAX_CONNECTIONS,
@@ -24,13 +24,14 @@ use super::{
         MAX_TRANSACTIONS_MESSAGE_BYTES, MAX_TRANSACTIONS_STREAMS, STATUS_TIMEOUT,
         SYNC_STREAM_TIMEOUT, TRANSACTIONS_TIMEOUT,
     },
-    pings::Pings,
+    pings::PingBehaviour,
     sync_codec::SyncCodec,
     transport::transport,
 };
 
 /// Gossipsub, restricted to this chain's topics and without compression.
-pub(crate) type Gossip = gossipsub::Behaviour<OwnTopics, gossipsub::WhitelistSubscriptionFilter>;
+pub(crate) type Gossip =
+    gossipsub::Behaviour<OwnTopicsFilter, gossipsub::WhitelistSubscriptionFilter>;
 type Exchange<Request, Response> = request_response::Behaviour<LimitedCodec<Request, Response>>;
 
 /// The behaviours of a node. The first three refuse connections, so they come first.
@@ -38,14 +39,14 @@ type Exchange<Request, Response> = request_response::Behaviour<LimitedCodec<Requ
 pub(crate) struct Behaviour {
     pub(crate) allowed: allow_block_list::Behaviour<allow_block_list::AllowedPeers>,
     pub(crate) limits: connection_limits::Behaviour,
-    pub(crate) handshakes: Handshakes,
-    pub(crate) gossip: Guarded<Gossip>,
+    pub(crate) handshakes: HandshakeLimiter,
+    pub(crate) gossip: InboundStreamGuard<Gossip>,
     pub(crate) status: Exchange<WireStatus, WireStatus>,
     pub(crate) sync: request_response::Behaviour<SyncCodec>,
     pub(crate) transactions: Exchange<TransactionsRequest, TransactionsResponse>,
     pub(crate) identify: identify::Behaviour,
     pub(crate) kad: kad::Behaviour<kad::store::MemoryStore>,
-    pub(crate) ping: Pings,
+    pub(crate) ping: PingBehaviour,
 }
 
 /// The gossip topics of one chain.
@@ -53,7 +54,7 @@ pub(crate) struct Behaviour {
 /// Messages on a *direct* topic are not relayed. An author uses such a topic when every peer is
 /// subscribed, because a relayed copy would then only duplicate what its receiver already has.
 #[derive(Clone, Debug)]
-pub(crate) struct Topics {
+pub(crate) struct GossipTopics {
     pub(crate) consensus: gossipsub::IdentTopic,
     pub(crate) consensus_direct: gossipsub::IdentTopic,
     pub(crate) transactions: gossipsub::IdentTopic,
@@ -61,7 +62,7 @@ pub(crate) struct Topics {
     pub(crate) records: gossipsub::IdentTopic,
 }
 
-impl Topics {
+impl GossipTopics {
     pub(crate) fn new(chain: &ChainRef) -> Self {
         let base = chain_label(chain);
         Self {
@@ -81,9 +82,9 @@ impl Topics {
 
 /// A filter that drops inbound messages whose topic is not in the set. Gossipsub would cache such
 /// messages without emitting an event, so none of our limits would count them.
-pub(crate) struct OwnTopics(HashSet<gossipsub::TopicHash>);
+pub(crate) struct OwnTopicsFilter(HashSet<gossipsub::TopicHash>);
 
-impl gossipsub::DataTransform for OwnTopics {
+impl gossipsub::DataTransform for OwnTopicsFilter {
     fn inbound_transform(&self, raw: gossipsub::RawMessage) -> io::Result<gossipsub::Message> {
         if self.0.contains(&raw.topic) {
             gossipsub::IdentityTransform.inbound_transform(raw)
@@ -122,7 +123,7 @@ fn message_id(message: &gossipsub::Message) -> gossipsub::MessageId {
     gossipsub::MessageId::from(hash.finalize()[..20].to_vec())
 }
 
-fn gossip(topics: &Topics, max_block_bytes: usize) -> Result<Gossip, NetworkError> {
+fn gossip(topics: &GossipTopics, max_block_bytes: usize) -> Result<Gossip, NetworkError> {
     let mut config = gossipsub::ConfigBuilder::default();
 
     // Direct topics have no mesh. If a peer misses a message, the other peers offer it with their
@@ -171,7 +172,7 @@ fn gossip(topics: &Topics, max_block_bytes: usize) -> Result<Gossip, NetworkErro
         gossipsub::MessageAuthenticity::Anonymous,
         config,
         gossipsub::WhitelistSubscriptionFilter(topic_hashes.clone()),
-        OwnTopics(topic_hashes),
+        OwnTopicsFilter(topic_hashes),
     )
     .map_err(NetworkError::setup)?;
 
@@ -226,7 +227,7 @@ fn kademlia(local_peer_id: libp2p::PeerId) -> kad::Behaviour<kad::store::MemoryS
 pub(crate) fn swarm(
     key: identity::Keypair,
     chain: &ChainRef,
-    topics: &Topics,
+    topics: &GossipTopics,
     max_block_bytes: usize,
     agent: &str,
     hide_listen_addresses: bool,
@@ -245,8 +246,8 @@ pub(crate) fn swarm(
     let behaviour = Behaviour {
         allowed: allow_block_list::Behaviour::default(),
         limits: connection_limits::Behaviour::new(limits),
-        handshakes: Handshakes::default(),
-        gossip: Guarded::new(gossip(topics, max_block_bytes)?),
+        handshakes: HandshakeLimiter::default(),
+        gossip: InboundStreamGuard::new(gossip(topics, max_block_bytes)?),
         status: exchange(
             "/axolotl/status/1",
             LimitedCodec::new(MAX_STATUS_BYTES, MAX_STATUS_BYTES),
@@ -273,7 +274,7 @@ pub(crate) fn swarm(
                 .with_cache_size(0),
         ),
         kad: kademlia(local_peer_id),
-        ping: Pings::new(ProcessId(random_bytes())),
+        ping: PingBehaviour::new(ProcessId(random_bytes())),
     };
 
     let swarm = SwarmBuilder::with_existing_identity(key)
@@ -305,7 +306,7 @@ mod tests {
 
     #[test]
     fn messages_of_other_topics_are_dropped() {
-        let filter = OwnTopics([gossipsub::TopicHash::from_raw("ours")].into());
+        let filter = OwnTopicsFilter([gossipsub::TopicHash::from_raw("ours")].into());
         let passes = |topic| {
             let raw = gossipsub::RawMessage {
                 topic: gossipsub::TopicHash::from_raw(topic),
@@ -323,7 +324,7 @@ mod tests {
 
     #[test]
     fn topics_name_the_chain() {
-        let topics = Topics::new(&ChainRef {
+        let topics = GossipTopics::new(&ChainRef {
             id: ChainId(1337),
             genesis_hash: Hash([0xab; 32]),
         });

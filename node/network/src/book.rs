@@ -12,7 +12,7 @@ use axolotl_common::PublicKey;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    identity::address_of,
+    identity::parse_peer_address,
     limits::{MAX_ADDRESSES_PER_PEER, MAX_BOOK_BYTES, MAX_BOOK_PEERS},
 };
 
@@ -81,7 +81,7 @@ impl Book {
             let key = peer.public_key;
             peer.addresses.truncate(MAX_ADDRESSES_PER_PEER);
             peer.addresses
-                .retain(|address| address_of(&key, address).is_some());
+                .retain(|address| parse_peer_address(&key, address).is_some());
         }
         Ok(book)
     }
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_book_is_read_as_it_was_written() {
+    fn the_peer_address_book_round_trips_through_its_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("peers.json");
         assert!(known_peers(&path).is_empty());
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_book_is_read_as_empty() {
+    fn a_damaged_peer_address_book_is_read_as_empty() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("peers.json");
         for text in ["", "{", "{\"version\":2,\"peers\":[]}", "\u{0}\u{0}"] {
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_book_is_bounded_and_its_addresses_are_checked() {
+    fn the_peer_address_book_is_bounded_and_drops_invalid_addresses() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("peers.json");
         let mut bad = peer(3, 1);

@@ -55,24 +55,24 @@ pub struct PeerStatus {
     /// Height of its last durable block.
     pub height: Height,
     /// Hash of that block.
-    pub head: Hash,
+    pub head_hash: Hash,
     /// The node holds every block from this height up.
-    pub oldest: Height,
+    pub oldest_height: Height,
     /// Epoch that governs the node's next block.
     pub epoch: Epoch,
     /// The epoch in which the node is sealed, that is, has promised to stop voting. The node is
     /// sealed in all earlier epochs too.
-    pub sealed: Option<Epoch>,
+    pub sealed_epoch: Option<Epoch>,
     /// Whether the node must not vote from its data volume.
-    pub unfit: bool,
+    pub is_unfit: bool,
     /// The node's software version, at most [`MAX_VERSION_LEN`] bytes.
     pub version: String,
     /// The receiver's highest vote that the sender holds. The receiver checks with it whether it
     /// has lost votes (the amnesia check). This crate does not decode the bytes.
-    pub highest_vote_of_you: Option<Bytes>,
+    pub receiver_highest_vote: Option<Bytes>,
     /// The receiver's signed note that it is sealed, if the sender holds one. This crate does not
     /// decode the bytes.
-    pub seal_of_you: Option<Bytes>,
+    pub receiver_seal: Option<Bytes>,
 }
 
 /// A block with the proof that it is final.
@@ -82,7 +82,7 @@ pub struct SyncBlock {
     /// in order.
     pub records: Vec<SignedRecord>,
     /// The encoded block.
-    pub block: Bytes,
+    pub encoded_block: Bytes,
     /// Proof that the block is final.
     pub proof: FinalityProof,
 }
@@ -96,7 +96,7 @@ impl SyncBlock {
     /// Returns the approximate size in bytes.
     pub fn size(&self) -> usize {
         let record_bytes: usize = self.records.iter().map(SignedRecord::size).sum();
-        self.block.len() + self.proof.size() + record_bytes
+        self.encoded_block.len() + self.proof.size() + record_bytes
     }
 }
 
@@ -171,16 +171,18 @@ impl From<PeerStatus> for WireStatus {
             chain_id: status.chain.id.0,
             genesis: ByteArray::new(status.chain.genesis_hash.0),
             height: status.height,
-            oldest: status.oldest,
-            head: ByteArray::new(status.head.0),
+            oldest: status.oldest_height,
+            head: ByteArray::new(status.head_hash.0),
             epoch: status.epoch,
-            sealed: status.sealed,
-            unfit: status.unfit,
+            sealed: status.sealed_epoch,
+            unfit: status.is_unfit,
             version,
             vote: status
-                .highest_vote_of_you
+                .receiver_highest_vote
                 .map(|vote| ByteBuf::from(vote.to_vec())),
-            seal: status.seal_of_you.map(|seal| ByteBuf::from(seal.to_vec())),
+            seal: status
+                .receiver_seal
+                .map(|seal| ByteBuf::from(seal.to_vec())),
             pushes: false,
         }
     }
@@ -204,14 +206,14 @@ impl TryFrom<WireStatus> for PeerStatus {
                 genesis_hash: Hash(wire.genesis.into_array()),
             },
             height: wire.height,
-            oldest: wire.oldest,
-            head: Hash(wire.head.into_array()),
+            oldest_height: wire.oldest,
+            head_hash: Hash(wire.head.into_array()),
             epoch: wire.epoch,
-            sealed: wire.sealed,
-            unfit: wire.unfit,
+            sealed_epoch: wire.sealed,
+            is_unfit: wire.unfit,
             version: wire.version,
-            highest_vote_of_you: wire.vote.map(|vote| Bytes::from(vote.into_vec())),
-            seal_of_you: wire.seal.map(|seal| Bytes::from(seal.into_vec())),
+            receiver_highest_vote: wire.vote.map(|vote| Bytes::from(vote.into_vec())),
+            receiver_seal: wire.seal.map(|seal| Bytes::from(seal.into_vec())),
         })
     }
 }
@@ -373,7 +375,7 @@ impl From<Vec<SyncBlock>> for SyncResponse {
                     .iter()
                     .map(|record| WireBytes(borsh_bytes(record)))
                     .collect(),
-                block: block.block,
+                block: block.encoded_block,
                 proof: borsh_bytes(&block.proof),
             })
             .collect();
@@ -394,7 +396,7 @@ impl TryFrom<SyncResponse> for Vec<SyncBlock> {
                     .map(decode_record)
                     .collect::<Result<_, _>>()?,
                 proof: borsh_value("proof", &wire.proof, MAX_PROOF_BYTES)?,
-                block: wire.block,
+                encoded_block: wire.block,
             })
         };
 
@@ -516,12 +518,12 @@ pub(crate) fn decode_transactions(
 /// The result of decoding an inbound request. libp2p does not report requests that fail to decode,
 /// so they are delivered as `Bad` requests. Otherwise their senders could not be penalised.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Incoming<T> {
+pub(crate) enum InboundRequest<T> {
     Good(T),
     Bad(WireError),
 }
 
-/// A CBOR codec with size limits. It returns a malformed request as [`Incoming::Bad`], and a
+/// A CBOR codec with size limits. It returns a malformed request as [`InboundRequest::Bad`], and a
 /// malformed response as [`io::ErrorKind::InvalidData`], so that neither looks like a broken
 /// connection.
 pub(crate) struct LimitedCodec<Request, Response> {
@@ -597,22 +599,22 @@ where
     Response: Send + Serialize + de::DeserializeOwned,
 {
     type Protocol = StreamProtocol;
-    type Request = Incoming<Request>;
+    type Request = InboundRequest<Request>;
     type Response = Response;
 
     async fn read_request<T>(
         &mut self,
         _: &StreamProtocol,
         io: &mut T,
-    ) -> io::Result<Incoming<Request>>
+    ) -> io::Result<InboundRequest<Request>>
     where
         T: AsyncRead + Unpin + Send,
     {
         let bytes = match read_limited(io, self.max_request_bytes).await? {
             Ok(bytes) => bytes,
-            Err(error) => return Ok(Incoming::Bad(error)),
+            Err(error) => return Ok(InboundRequest::Bad(error)),
         };
-        Ok(decode(&bytes).map_or_else(Incoming::Bad, Incoming::Good))
+        Ok(decode(&bytes).map_or_else(InboundRequest::Bad, InboundRequest::Good))
     }
 
     async fn read_response<T>(&mut self, _: &StreamProtocol, io: &mut T) -> io::Result<Response>
@@ -630,14 +632,14 @@ where
         &mut self,
         _: &StreamProtocol,
         io: &mut T,
-        request: Incoming<Request>,
+        request: InboundRequest<Request>,
     ) -> io::Result<()>
     where
         T: AsyncWrite + Unpin + Send,
     {
         match request {
-            Incoming::Good(request) => io.write_all(&encode(&request)?).await,
-            Incoming::Bad(error) => Err(io::Error::other(error)),
+            InboundRequest::Good(request) => io.write_all(&encode(&request)?).await,
+            InboundRequest::Bad(error) => Err(io::Error::other(error)),
         }
     }
 

@@ -23,7 +23,7 @@ pub(crate) struct ProcessId(pub(crate) [u8; 8]);
 pub(crate) struct Connection {
     pub(crate) id: ConnectionId,
     /// The process at the other end, if its pings name it.
-    pub(crate) process: Option<ProcessId>,
+    pub(crate) remote_process: Option<ProcessId>,
     opened_at: Instant,
     /// The time of the last sign of life, or `opened_at` if there has been none.
     last_alive_at: Instant,
@@ -40,7 +40,7 @@ impl Connection {
     pub(crate) fn new(id: ConnectionId, now: Instant) -> Self {
         Self {
             id,
-            process: None,
+            remote_process: None,
             opened_at: now,
             last_alive_at: now,
             last_pong_at: None,
@@ -66,7 +66,7 @@ impl Connection {
     }
 
     /// Records that bytes of sync responses were transferred to or from the peer.
-    pub(crate) fn transferred(&mut self, now: Instant) {
+    pub(crate) fn record_transfer(&mut self, now: Instant) {
         self.last_transfer_at = Some(now);
     }
 
@@ -78,7 +78,8 @@ impl Connection {
 
     /// Returns whether this connection leads to the same process as `older`, and `older` works.
     pub(crate) fn duplicates(&self, older: &Self, now: Instant) -> bool {
-        let is_same_process = self.process.is_some() && self.process == older.process;
+        let is_same_process =
+            self.remote_process.is_some() && self.remote_process == older.remote_process;
 
         // A peer also dials again when its older connection is dead, which this side may not know
         // yet. So require a recent pong that arrived well after the newer connection was opened.
@@ -100,7 +101,7 @@ impl Connection {
     }
 
     /// Records a pong, and schedules the next ping.
-    pub(crate) fn pong(&mut self, now: Instant) {
+    pub(crate) fn record_pong(&mut self, now: Instant) {
         self.last_alive_at = now;
         self.last_pong_at = Some(now);
         self.next_ping_at = Some(now + PING_INTERVAL);
@@ -114,7 +115,7 @@ impl Connection {
 
     /// Records a consensus heartbeat, and returns whether it counts as a sign of life. A heartbeat
     /// that counts also postpones the next ping.
-    pub(crate) fn heartbeat(&mut self, read_at: Instant) -> bool {
+    pub(crate) fn record_heartbeat(&mut self, read_at: Instant) -> bool {
         // A heartbeat counts only if the last ping was answered and no other is in flight.
         let (Some(last_pong_at), Some(next_ping_at)) = (self.last_pong_at, &mut self.next_ping_at)
         else {

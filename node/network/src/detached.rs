@@ -10,7 +10,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{Network, limits::COMMAND_QUEUE, metrics::Metrics};
+use super::{Network, limits::COMMAND_QUEUE, metrics::NetworkMetrics};
 
 /// Returns a network that discards every command, and its task. The task ends under the same
 /// conditions as the task of [`Network::start`].
@@ -20,14 +20,14 @@ pub fn detached(key: PublicKey, registry: &mut Registry) -> (Network, JoinHandle
     let shutdown = CancellationToken::new();
     let network = Network {
         key,
-        transactions: commands.clone(),
-        verdicts: commands.clone(),
+        transaction_commands: commands.clone(),
+        verdict_commands: commands.clone(),
         commands,
         peers,
         addresses: watch::channel(Vec::new()).1,
         max_consensus_bytes: usize::MAX,
-        metrics: Metrics::new(registry),
-        answer_bytes: super::speed::ByteCounter::default(),
+        metrics: NetworkMetrics::new(registry),
+        sync_answer_bytes: super::speed::ByteCounter::default(),
         shutdown: shutdown.clone(),
     };
 

@@ -94,7 +94,7 @@ pub enum RequestError {
     /// The answer began to arrive, but too slowly. The peer was not charged, because the cause may
     /// be this node's own network link.
     #[error(transparent)]
-    TooSlow(super::speed::TooSlow),
+    TooSlow(super::speed::TransferTooSlow),
     /// The connection broke, or the peer declined.
     #[error("no response: {detail}")]
     Declined {

@@ -14,7 +14,7 @@ use super::{
         EVENT_QUEUE, MAX_QUEUED_CONSENSUS_BYTES, MAX_QUEUED_RECORD_BYTES,
         MAX_QUEUED_TRANSACTION_BYTES,
     },
-    metrics::Metrics,
+    metrics::NetworkMetrics,
 };
 
 /// The total size of the queued events, for each kind of event that has a byte limit.
@@ -75,7 +75,7 @@ fn total_bytes(transactions: &[Bytes]) -> usize {
 pub(crate) struct EventSender {
     sender: mpsc::Sender<NetworkEvent>,
     queued_sizes: Arc<QueuedSizes>,
-    metrics: Metrics,
+    metrics: NetworkMetrics,
 }
 
 impl EventSender {
@@ -140,7 +140,7 @@ impl EventSender {
 }
 
 /// Creates the queue of events, and returns its two ends.
-pub(crate) fn event_channel(metrics: Metrics) -> (EventSender, NetworkEvents) {
+pub(crate) fn event_channel(metrics: NetworkMetrics) -> (EventSender, NetworkEvents) {
     let (sender, receiver) = mpsc::channel(EVENT_QUEUE);
     let queued_sizes = Arc::new(QueuedSizes::default());
 

@@ -7,30 +7,30 @@ use axolotl_common::{Hash, PublicKey};
 use libp2p::{PeerId, request_response as rr};
 
 use super::{
-    BlocksReply, Fault, NetworkEvent, PeerStatus, RequestError,
+    NetworkEvent, PeerFault, PeerStatus, RequestError, SyncReplyChannel,
     codec::{
-        Incoming, SyncRequest, SyncResponse, TransactionsRequest, TransactionsResponse, WireBytes,
-        WireStatus,
+        InboundRequest, SyncRequest, SyncResponse, TransactionsRequest, TransactionsResponse,
+        WireBytes, WireStatus,
     },
     identity::{peer_id, public_key},
     limits::{MAX_OPEN_REQUESTS, MAX_SYNC_BLOCKS},
-    peers::Traffic,
-    service::{BlocksAnswer, Service, StatusReply},
-    sync_codec::{Transfer, WithTransfer},
+    peers::TrafficKind,
+    service::{BlocksAnswer, NetworkService, StatusReply},
+    sync_codec::{SyncTransfer, WithTransfer},
 };
 
-impl Service {
+impl NetworkService {
     /// Sends a sync request to a peer. The response, or the error, is delivered to `reply`.
     pub(super) fn request_blocks(
         &mut self,
         peer: PublicKey,
         request: SyncRequest,
-        mut transfer: Transfer,
+        mut transfer: SyncTransfer,
         reply: BlocksAnswer,
     ) {
         let refused = if !self.is_connected(&peer) {
             Some(RequestError::NotConnected)
-        } else if self.blocks.len() >= MAX_OPEN_REQUESTS {
+        } else if self.open_sync_requests.len() >= MAX_OPEN_REQUESTS {
             Some(RequestError::Busy)
         } else {
             None
@@ -42,12 +42,14 @@ impl Service {
             return;
         }
 
-        transfer.counters.extend(self.parts.peers.sync_bytes(&peer));
+        transfer
+            .answer_byte_counters
+            .extend(self.parts.peers.sync_bytes(&peer));
         let id = self
             .behaviour()
             .sync
-            .send_request(&peer_id(&peer), (Incoming::Good(request), transfer));
-        self.blocks.insert(id, (peer, reply));
+            .send_request(&peer_id(&peer), (InboundRequest::Good(request), transfer));
+        self.open_sync_requests.insert(id, (peer, reply));
     }
 
     /// Sends the response to a peer's sync request.
@@ -57,8 +59,10 @@ impl Service {
         channel: rr::ResponseChannel<WithTransfer<SyncResponse>>,
         response: SyncResponse,
     ) {
-        let mut transfer = Transfer::default();
-        transfer.counters.extend(self.parts.peers.sync_bytes(peer));
+        let mut transfer = SyncTransfer::default();
+        transfer
+            .answer_byte_counters
+            .extend(self.parts.peers.sync_bytes(peer));
 
         // An error means that the peer no longer waits.
         let sync = &mut self.behaviour().sync;
@@ -69,13 +73,13 @@ impl Service {
     pub(super) fn request_status(&mut self, peer: PublicKey, reply: Option<StatusReply>) {
         let refused = if !self.is_connected(&peer) {
             Some(RequestError::NotConnected)
-        } else if self.statuses.len() >= MAX_OPEN_REQUESTS {
+        } else if self.open_status_requests.len() >= MAX_OPEN_REQUESTS {
             Some(RequestError::Busy)
         } else {
             None
         };
         if let Some(error) = refused {
-            self.parts.peers.status_closed(Instant::now(), &peer);
+            self.parts.peers.status_request_ended(Instant::now(), &peer);
             if let Some(reply) = reply {
                 let _ = reply.send(Err(error));
             }
@@ -86,20 +90,23 @@ impl Service {
         let id = self
             .behaviour()
             .status
-            .send_request(&peer_id(&peer), Incoming::Good(status));
-        self.statuses.insert(id, (peer, reply));
+            .send_request(&peer_id(&peer), InboundRequest::Good(status));
+        self.open_status_requests.insert(id, (peer, reply));
     }
 
     /// Returns this node's status for a peer, and records it as sent.
     fn own_status(&mut self, peer: &PublicKey) -> WireStatus {
-        let status = (self.parts.status)(peer);
+        let status = (self.parts.status_source)(peer);
         let mut wire = WireStatus::from(status.clone());
         wire.pushes = self.parts.peers.can_push(peer);
 
         // An open request to the peer carries an older status, which may arrive after this status.
         // A node that pushes changes then cannot rely on the peer holding the newer status, so it
         // does not record that status as sent.
-        let may_overtake = self.statuses.values().any(|(asked, _)| asked == peer);
+        let may_overtake = self
+            .open_status_requests
+            .values()
+            .any(|(asked, _)| asked == peer);
         if !wire.pushes || !may_overtake {
             self.parts.peers.status_sent(peer, status);
         }
@@ -109,7 +116,7 @@ impl Service {
     /// Sends transactions to one peer. Drops them if the peer is not connected, or if too many
     /// requests are open.
     pub(super) fn send_transactions(&mut self, to: PublicKey, batch: Vec<Bytes>) {
-        if !self.is_connected(&to) || self.transactions >= MAX_OPEN_REQUESTS {
+        if !self.is_connected(&to) || self.open_transaction_request_count >= MAX_OPEN_REQUESTS {
             self.parts.metrics.dropped("transactions_out");
             return;
         }
@@ -118,8 +125,8 @@ impl Service {
         let request = TransactionsRequest { transactions };
         self.behaviour()
             .transactions
-            .send_request(&peer_id(&to), Incoming::Good(request));
-        self.transactions += 1;
+            .send_request(&peer_id(&to), InboundRequest::Good(request));
+        self.open_transaction_request_count += 1;
     }
 
     /// Handles the status of a peer, whichever side started the exchange.
@@ -131,11 +138,11 @@ impl Service {
     ) -> Result<PeerStatus, RequestError> {
         let peer_pushes_changes = wire.pushes;
         let status = PeerStatus::try_from(wire).map_err(|error| {
-            self.charge(&peer, Fault::Garbage);
+            self.charge(&peer, PeerFault::Garbage);
             RequestError::from(error)
         })?;
         if status.chain != self.parts.chain {
-            self.charge(&peer, Fault::WrongChain);
+            self.charge(&peer, PeerFault::WrongChain);
             return Err(RequestError::OtherChain(status.chain));
         }
 
@@ -143,7 +150,9 @@ impl Service {
             .duration_since(UNIX_EPOCH)
             .unwrap_or(Duration::ZERO)
             .as_secs();
-        self.parts.peers.status(now, now_s, &peer, status.clone());
+        self.parts
+            .peers
+            .status_received(now, now_s, &peer, status.clone());
         self.announce_changes(now);
 
         // Rely on the peer's promise to push changes only if the node gets this status. If the
@@ -154,7 +163,7 @@ impl Service {
         });
         self.parts
             .peers
-            .set_pushes(&peer, peer_pushes_changes && is_queued);
+            .set_promised_to_push(&peer, peer_pushes_changes && is_queued);
         Ok(status)
     }
 
@@ -162,7 +171,7 @@ impl Service {
     pub(super) fn on_status(
         &mut self,
         now: Instant,
-        event: rr::Event<Incoming<WireStatus>, WireStatus>,
+        event: rr::Event<InboundRequest<WireStatus>, WireStatus>,
     ) {
         match event {
             rr::Event::Message { peer, message, .. } => match message {
@@ -183,8 +192,8 @@ impl Service {
                     request_id,
                     response,
                 } => {
-                    if let Some((from, reply)) = self.statuses.remove(&request_id) {
-                        self.parts.peers.status_closed(now, &from);
+                    if let Some((from, reply)) = self.open_status_requests.remove(&request_id) {
+                        self.parts.peers.status_request_ended(now, &from);
                         let status = self.on_peer_status(now, from, response);
                         if let Some(reply) = reply {
                             let _ = reply.send(status);
@@ -195,8 +204,8 @@ impl Service {
             rr::Event::OutboundFailure {
                 request_id, error, ..
             } => {
-                if let Some((from, reply)) = self.statuses.remove(&request_id) {
-                    self.parts.peers.status_closed(now, &from);
+                if let Some((from, reply)) = self.open_status_requests.remove(&request_id) {
+                    self.parts.peers.status_request_ended(now, &from);
                     let error = self.on_request_failure(&from, error);
                     if let Some(reply) = reply {
                         let _ = reply.send(Err(error));
@@ -212,7 +221,7 @@ impl Service {
     pub(super) fn on_sync(
         &mut self,
         now: Instant,
-        event: rr::Event<WithTransfer<Incoming<SyncRequest>>, WithTransfer<SyncResponse>>,
+        event: rr::Event<WithTransfer<InboundRequest<SyncRequest>>, WithTransfer<SyncResponse>>,
     ) {
         match event {
             rr::Event::Message { peer, message, .. } => match message {
@@ -224,15 +233,15 @@ impl Service {
                     let Some((from, request)) = self.admit_request(now, &peer, request) else {
                         return;
                     };
-                    let Some(commands) = self.parts.own_commands.upgrade() else {
+                    let Some(commands) = self.parts.command_sender.upgrade() else {
                         return;
                     };
                     if request.count as usize > MAX_SYNC_BLOCKS {
-                        self.charge(&from, Fault::Oversized);
+                        self.charge(&from, PeerFault::Oversized);
                         return;
                     }
 
-                    let reply = BlocksReply {
+                    let reply = SyncReplyChannel {
                         peer: from,
                         channel,
                         commands,
@@ -245,7 +254,7 @@ impl Service {
                     request_id,
                     response: (response, _),
                 } => {
-                    if let Some((_, reply)) = self.blocks.remove(&request_id) {
+                    if let Some((_, reply)) = self.open_sync_requests.remove(&request_id) {
                         let _ = reply.send(Ok(response));
                     }
                 }
@@ -253,7 +262,7 @@ impl Service {
             rr::Event::OutboundFailure {
                 request_id, error, ..
             } => {
-                if let Some((from, reply)) = self.blocks.remove(&request_id) {
+                if let Some((from, reply)) = self.open_sync_requests.remove(&request_id) {
                     let error = self.on_request_failure(&from, error);
                     let _ = reply.send(Err(error));
                 }
@@ -267,7 +276,7 @@ impl Service {
     pub(super) fn on_transactions(
         &mut self,
         now: Instant,
-        event: rr::Event<Incoming<TransactionsRequest>, TransactionsResponse>,
+        event: rr::Event<InboundRequest<TransactionsRequest>, TransactionsResponse>,
     ) {
         match event {
             rr::Event::Message { peer, message, .. } => match message {
@@ -282,9 +291,9 @@ impl Service {
                         request.transactions.into_iter().map(|tx| tx.0).collect();
                     let bytes = transactions.iter().map(|tx| tx.len()).sum();
                     let peers = &mut self.parts.peers;
-                    if !peers.allowance(now, &from, Traffic::Transactions, bytes) {
+                    if !peers.take_allowance(now, &from, TrafficKind::Transactions, bytes) {
                         self.parts.metrics.dropped("rate");
-                        self.charge(&from, Fault::Flood);
+                        self.charge(&from, PeerFault::Flood);
                         return;
                     }
 
@@ -303,11 +312,13 @@ impl Service {
                         .send_response(channel, response);
                 }
                 rr::Message::Response { .. } => {
-                    self.transactions = self.transactions.saturating_sub(1);
+                    self.open_transaction_request_count =
+                        self.open_transaction_request_count.saturating_sub(1);
                 }
             },
             rr::Event::OutboundFailure { peer, error, .. } => {
-                self.transactions = self.transactions.saturating_sub(1);
+                self.open_transaction_request_count =
+                    self.open_transaction_request_count.saturating_sub(1);
                 if let Some(key) = public_key(&peer) {
                     self.on_request_failure(&key, error);
                 }
@@ -323,22 +334,25 @@ impl Service {
         &mut self,
         now: Instant,
         peer: &PeerId,
-        request: Incoming<T>,
+        request: InboundRequest<T>,
     ) -> Option<(PublicKey, T)> {
         let key = public_key(peer)?;
         let request = match request {
-            Incoming::Good(request) => request,
-            Incoming::Bad(why) => {
+            InboundRequest::Good(request) => request,
+            InboundRequest::Bad(why) => {
                 tracing::debug!(peer = %key, %why, "malformed request");
-                self.charge(&key, Fault::Garbage);
+                self.charge(&key, PeerFault::Garbage);
                 return None;
             }
         };
 
-        let is_within_rate_limit = self.parts.peers.allowance(now, &key, Traffic::Request, 0);
+        let is_within_rate_limit =
+            self.parts
+                .peers
+                .take_allowance(now, &key, TrafficKind::Request, 0);
         if !is_within_rate_limit {
             self.parts.metrics.dropped("rate");
-            self.charge(&key, Fault::Flood);
+            self.charge(&key, PeerFault::Flood);
             return None;
         }
         Some((key, request))
@@ -356,7 +370,7 @@ impl Service {
                 // Do not penalise a peer during a sync transfer: on a slow link, an honest peer's
                 // short responses queue behind its long responses.
                 if !self.parts.peers.is_transferring(Instant::now(), peer) {
-                    self.charge(peer, Fault::Unanswered);
+                    self.charge(peer, PeerFault::Unanswered);
                 }
                 RequestError::Timeout
             }
@@ -364,7 +378,7 @@ impl Service {
                 RequestError::Timeout
             }
             rr::OutboundFailure::Io(error) if error.kind() == std::io::ErrorKind::InvalidData => {
-                self.charge(peer, Fault::Garbage);
+                self.charge(peer, PeerFault::Garbage);
                 RequestError::Unreadable {
                     detail: error.to_string(),
                 }
@@ -379,7 +393,11 @@ impl Service {
 
 /// Returns the event that asks the node to serve a sync request. If the request sets several of the
 /// fields that select what it asks for, the first one in the order below wins.
-fn sync_request_event(from: PublicKey, request: SyncRequest, reply: BlocksReply) -> NetworkEvent {
+fn sync_request_event(
+    from: PublicKey,
+    request: SyncRequest,
+    reply: SyncReplyChannel,
+) -> NetworkEvent {
     let item_count = request.items();
 
     if let Some(block_hash) = request.locked {

@@ -11,7 +11,7 @@ use libp2p::{StreamProtocol, request_response::Codec};
 use super::{
     book::Book,
     codec::{
-        Incoming, LimitedCodec, PeerStatus, SyncBlock, SyncRequest, SyncResponse,
+        InboundRequest, LimitedCodec, PeerStatus, SyncBlock, SyncRequest, SyncResponse,
         TransactionsRequest, TransactionsResponse, WireStatus, decode_transactions,
         encode_transactions,
     },
@@ -31,16 +31,16 @@ fn round_trip_request<Request, Response>(
 ) -> Option<Vec<u8>>
 where
     LimitedCodec<Request, Response>:
-        Codec<Protocol = StreamProtocol, Request = Incoming<Request>, Response = Response>,
+        Codec<Protocol = StreamProtocol, Request = InboundRequest<Request>, Response = Response>,
 {
     let mut codec = LimitedCodec::<Request, Response>::new(max_bytes, max_bytes);
 
     // I/O on memory never waits, so the codec's futures are ready at once.
     let decoded = codec.read_request(&PROTOCOL, &mut bytes).now_or_never()?;
-    let Ok(Incoming::Good(request)) = decoded else {
+    let Ok(InboundRequest::Good(request)) = decoded else {
         return None;
     };
-    let request = Incoming::Good(check(request)?);
+    let request = InboundRequest::Good(check(request)?);
 
     let mut encoded = Vec::new();
     codec
@@ -58,7 +58,7 @@ fn round_trip_response<Request, Response>(
 ) -> Option<Vec<u8>>
 where
     LimitedCodec<Request, Response>:
-        Codec<Protocol = StreamProtocol, Request = Incoming<Request>, Response = Response>,
+        Codec<Protocol = StreamProtocol, Request = InboundRequest<Request>, Response = Response>,
 {
     let mut codec = LimitedCodec::<Request, Response>::new(max_bytes, max_bytes);
 
@@ -159,14 +159,14 @@ pub fn encode_peer_book(key: PublicKey, address: &str) -> Vec<u8> {
 fn encode<Request, Response>(request: Request) -> Vec<u8>
 where
     LimitedCodec<Request, Response>:
-        Codec<Protocol = StreamProtocol, Request = Incoming<Request>, Response = Response>,
+        Codec<Protocol = StreamProtocol, Request = InboundRequest<Request>, Response = Response>,
 {
     // The size limits apply only to reading.
     let mut codec = LimitedCodec::<Request, Response>::new(0, 0);
 
     let mut encoded = Vec::new();
     codec
-        .write_request(&PROTOCOL, &mut encoded, Incoming::Good(request))
+        .write_request(&PROTOCOL, &mut encoded, InboundRequest::Good(request))
         .now_or_never()
         .and_then(Result::ok)
         .unwrap_or_default();

@@ -30,13 +30,13 @@ use libp2p::{
 };
 
 /// A behaviour whose inbound streams are counted.
-pub(crate) struct Guarded<B> {
+pub(crate) struct InboundStreamGuard<B> {
     pub(crate) inner: B,
     /// The peers for which a [`GuardedEvent::Reopened`] is yet to be emitted.
     peers_with_reopened_stream: VecDeque<PeerId>,
 }
 
-/// Events of [`Guarded`].
+/// Events of [`InboundStreamGuard`].
 #[derive(Debug)]
 pub(crate) enum GuardedEvent<E> {
     /// An event of the wrapped behaviour.
@@ -45,7 +45,7 @@ pub(crate) enum GuardedEvent<E> {
     Reopened(PeerId),
 }
 
-impl<B> Guarded<B> {
+impl<B> InboundStreamGuard<B> {
     pub(crate) fn new(inner: B) -> Self {
         Self {
             inner,
@@ -54,7 +54,7 @@ impl<B> Guarded<B> {
     }
 }
 
-impl<B: NetworkBehaviour> Guarded<B> {
+impl<B: NetworkBehaviour> InboundStreamGuard<B> {
     /// Announces the subscriptions to a connected peer again.
     pub(crate) fn announce(&mut self, peer: PeerId) {
         let placeholder_endpoint = ConnectedPoint::Listener {
@@ -89,7 +89,7 @@ impl<B: NetworkBehaviour> Guarded<B> {
     }
 }
 
-impl<B: NetworkBehaviour> NetworkBehaviour for Guarded<B> {
+impl<B: NetworkBehaviour> NetworkBehaviour for InboundStreamGuard<B> {
     type ConnectionHandler = GuardedHandler<THandler<B>>;
     type ToSwarm = GuardedEvent<B::ToSwarm>;
 
@@ -171,8 +171,10 @@ impl<B: NetworkBehaviour> NetworkBehaviour for Guarded<B> {
         event: THandlerOutEvent<Self>,
     ) {
         match event {
-            HandlerEvent::Inner(event) => self.inner.on_connection_handler_event(peer, id, event),
-            HandlerEvent::Reopened => self.peers_with_reopened_stream.push_back(peer),
+            GuardedHandlerEvent::Inner(event) => {
+                self.inner.on_connection_handler_event(peer, id, event)
+            }
+            GuardedHandlerEvent::Reopened => self.peers_with_reopened_stream.push_back(peer),
         }
     }
 
@@ -191,7 +193,7 @@ impl<B: NetworkBehaviour> NetworkBehaviour for Guarded<B> {
 
 /// Events from the handler to the behaviour.
 #[derive(Debug)]
-pub(crate) enum HandlerEvent<E> {
+pub(crate) enum GuardedHandlerEvent<E> {
     Inner(E),
     Reopened,
 }
@@ -215,7 +217,7 @@ impl<H> GuardedHandler<H> {
 
 impl<H: ConnectionHandler> ConnectionHandler for GuardedHandler<H> {
     type FromBehaviour = H::FromBehaviour;
-    type ToBehaviour = HandlerEvent<H::ToBehaviour>;
+    type ToBehaviour = GuardedHandlerEvent<H::ToBehaviour>;
     type InboundProtocol = H::InboundProtocol;
     type OutboundProtocol = H::OutboundProtocol;
     type InboundOpenInfo = H::InboundOpenInfo;
@@ -237,18 +239,18 @@ impl<H: ConnectionHandler> ConnectionHandler for GuardedHandler<H> {
     > {
         if std::mem::take(&mut self.has_unreported_reopening) {
             return Poll::Ready(ConnectionHandlerEvent::NotifyBehaviour(
-                HandlerEvent::Reopened,
+                GuardedHandlerEvent::Reopened,
             ));
         }
         self.inner
             .poll(cx)
-            .map(|event| event.map_custom(HandlerEvent::Inner))
+            .map(|event| event.map_custom(GuardedHandlerEvent::Inner))
     }
 
     fn poll_close(&mut self, cx: &mut Context<'_>) -> Poll<Option<Self::ToBehaviour>> {
         self.inner
             .poll_close(cx)
-            .map(|event| event.map(HandlerEvent::Inner))
+            .map(|event| event.map(GuardedHandlerEvent::Inner))
     }
 
     fn on_behaviour_event(&mut self, event: Self::FromBehaviour) {

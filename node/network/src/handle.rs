@@ -15,16 +15,16 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Fault, NetworkError, PeerStatus, PublishError, RequestError, SyncBlock,
+    NetworkError, PeerFault, PeerStatus, PublishError, RequestError, SyncBlock,
     codec::{SyncRequest, SyncResponse, encode_transactions, split_transactions},
     limits::{
         LOCKED_TIMEOUT, MAX_DIRECT_RELAY_BYTES, MAX_RECORD_MESSAGE_BYTES, MAX_SYNC_BLOCKS,
         MAX_SYNC_ITEM_BYTES, MAX_TRANSACTIONS_MESSAGE_BYTES, MAX_TRANSACTIONS_PER_MESSAGE,
         SYNC_TIMEOUT,
     },
-    metrics::Metrics,
+    metrics::NetworkMetrics,
     speed::{ByteCounter, MinSpeed},
-    sync_codec::{Transfer, WithTransfer},
+    sync_codec::{SyncTransfer, WithTransfer},
 };
 
 /// The minimum speed at which the answer to a sync request must arrive.
@@ -47,16 +47,16 @@ pub struct NetworkConfig {
     /// The chain. Peers of another one are disconnected.
     pub chain: ChainRef,
     /// Listen address; port 0 selects a free port.
-    pub listen: SocketAddr,
+    pub listen_address: SocketAddr,
     /// Addresses that are advertised to peers, such as `/dns4/node1/tcp/50051`. If the list is
     /// empty, the node advertises the addresses that it listens on.
-    pub advertise: Vec<String>,
+    pub advertised_addresses: Vec<String>,
     /// The chain's limit on the size of a block.
     pub max_block_bytes: usize,
     /// The file that stores the addresses of peers. Without it, they are lost when the process ends.
-    pub book: Option<PathBuf>,
+    pub peer_book_path: Option<PathBuf>,
     /// Name and version of the program, sent to peers.
-    pub agent: String,
+    pub agent_version: String,
 }
 
 /// Returns this node's status for a given peer. Called in the network's task, so it must not block.
@@ -64,7 +64,7 @@ pub type StatusSource = Arc<dyn Fn(&PublicKey) -> PeerStatus + Send + Sync>;
 
 /// Identifies a gossip message until it is accepted, ignored or rejected.
 #[derive(Clone, Debug)]
-pub struct MessageToken {
+pub struct GossipMessageToken {
     pub(crate) id: MessageId,
     pub(crate) source: PeerId,
     /// Whether the message came on a direct topic: its author sent it to every validator, so nobody
@@ -85,18 +85,18 @@ pub(crate) enum GossipValidation {
 /// The channel for the answer to [`NetworkEvent::BlocksWanted`]. If the channel is dropped, the
 /// peer gets no answer and asks another node.
 #[derive(Debug)]
-pub struct BlocksReply {
+pub struct SyncReplyChannel {
     pub(crate) peer: PublicKey,
     pub(crate) channel: ResponseChannel<WithTransfer<SyncResponse>>,
-    pub(crate) commands: mpsc::Sender<Command>,
+    pub(crate) commands: mpsc::Sender<NetworkCommand>,
 }
 
-impl BlocksReply {
+impl SyncReplyChannel {
     /// Sends blocks, in order from the requested height; an empty list when there are none.
     pub fn send(self, blocks: Vec<SyncBlock>) {
         let response = SyncResponse::from(blocks);
         // A full queue drops the answer; the peer's request then fails, and it asks again.
-        let _ = self.commands.try_send(Command::Blocks {
+        let _ = self.commands.try_send(NetworkCommand::Blocks {
             peer: self.peer,
             channel: self.channel,
             response,
@@ -108,7 +108,7 @@ impl BlocksReply {
     /// too large to send.
     pub fn send_items(self, items: impl IntoIterator<Item = Bytes>) {
         let fits = |item: &Bytes| item.len() <= MAX_SYNC_ITEM_BYTES;
-        let _ = self.commands.try_send(Command::Blocks {
+        let _ = self.commands.try_send(NetworkCommand::Blocks {
             peer: self.peer,
             channel: self.channel,
             response: SyncResponse::items(items.into_iter().take_while(fits)),
@@ -126,7 +126,7 @@ pub enum NetworkEvent {
         /// The unchecked message.
         bytes: Bytes,
         /// For [`Network::accept`], [`Network::ignore`] or [`Network::reject`].
-        token: MessageToken,
+        token: GossipMessageToken,
     },
     /// A gossiped planned epoch record. It is relayed to further peers only once it is accepted.
     Record {
@@ -135,7 +135,7 @@ pub enum NetworkEvent {
         /// The unchecked message.
         bytes: Bytes,
         /// For [`Network::accept`], [`Network::ignore`] or [`Network::reject`].
-        token: MessageToken,
+        token: GossipMessageToken,
     },
     /// Unchecked transactions, EIP-2718 encoded.
     Transactions {
@@ -144,7 +144,7 @@ pub enum NetworkEvent {
         /// The transactions.
         transactions: Vec<Bytes>,
         /// Set when they came by gossip; `None` when the peer sent them directly.
-        token: Option<MessageToken>,
+        token: Option<GossipMessageToken>,
     },
     /// A peer's status, which arrives when the peer connects and then about every second.
     StatusOf {
@@ -164,14 +164,14 @@ pub enum NetworkEvent {
         /// Whether the peer accepts certificates that this node has not verified.
         unverified: bool,
         /// The channel for the answer.
-        reply: BlocksReply,
+        reply: SyncReplyChannel,
     },
     /// A peer asks for a block that is not final: one that this node is locked on, or has staged.
     LockedWanted {
         /// Hash of the block.
         block: Hash,
-        /// The channel for the answer, with [`BlocksReply::send_items`].
-        reply: BlocksReply,
+        /// The channel for the answer, with [`SyncReplyChannel::send_items`].
+        reply: SyncReplyChannel,
     },
     /// A peer asks for the receipts of final blocks.
     ReceiptsWanted {
@@ -179,8 +179,8 @@ pub enum NetworkEvent {
         first: Height,
         /// Largest number of blocks, from 1 to [`MAX_SYNC_BLOCKS`].
         count: u32,
-        /// The channel for the answer, with [`BlocksReply::send_items`].
-        reply: BlocksReply,
+        /// The channel for the answer, with [`SyncReplyChannel::send_items`].
+        reply: SyncReplyChannel,
     },
     /// A peer asks for a part of the state, for state sync.
     SnapshotWanted {
@@ -188,15 +188,15 @@ pub enum NetworkEvent {
         from: PublicKey,
         /// The unchecked request.
         request: Bytes,
-        /// The channel for the answer, with [`BlocksReply::send_items`].
-        reply: BlocksReply,
+        /// The channel for the answer, with [`SyncReplyChannel::send_items`].
+        reply: SyncReplyChannel,
     },
     /// A peer asks for a page of the transaction pool.
     PoolWanted {
         /// The unchecked request.
         request: Bytes,
-        /// The channel for the answer, with [`BlocksReply::send_items`].
-        reply: BlocksReply,
+        /// The channel for the answer, with [`SyncReplyChannel::send_items`].
+        reply: SyncReplyChannel,
     },
     /// The peer exchanged its status and answered a ping.
     Connected(PublicKey),
@@ -212,41 +212,41 @@ pub struct PeerInfo {
     /// Addresses at which the peer can be dialled, best first.
     pub addresses: Vec<String>,
     /// Whether the status exchange is done and a pong or heartbeat came within the last 5 s.
-    pub connected: bool,
+    pub is_connected: bool,
     /// Whether the peer's subscription has arrived, so that consensus gossip reaches the peer. This
     /// may become true a moment after `connected` does.
-    pub subscribed: bool,
+    pub is_subscribed: bool,
     /// Whether the peer is banned for its faults.
-    pub banned: bool,
+    pub is_banned: bool,
     /// Round-trip time of the last ping.
     pub rtt: Option<Duration>,
     /// Time of the last pong, or of a heartbeat that counts as one.
-    pub last_pong: Option<Instant>,
+    pub last_alive_at: Option<Instant>,
     /// The peer's last status.
     pub status: Option<PeerStatus>,
     /// Time at which that status arrived.
-    pub status_at: Option<Instant>,
+    pub status_received_at: Option<Instant>,
     /// When the peer closed its last working connection, as an exiting process does. Set only after
     /// an attempt to redial the peer has failed. `None` if the connection timed out, or if this
     /// node closed it.
-    pub closed_at: Option<Instant>,
+    pub closed_by_peer_at: Option<Instant>,
 }
 
 /// Commands to the service.
 #[derive(Debug)]
-pub(crate) enum Command {
+pub(crate) enum NetworkCommand {
     PublishConsensus(Vec<u8>),
     PublishDirectly(Vec<u8>),
     PublishHeartbeat(Vec<u8>),
     PublishTransactions(Vec<u8>),
     PublishRecord(Vec<u8>),
     SendTransactions(PublicKey, Vec<Bytes>),
-    Judge(MessageToken, GossipValidation),
-    AcceptHeartbeat(MessageToken),
+    Judge(GossipMessageToken, GossipValidation),
+    AcceptHeartbeat(GossipMessageToken),
     RequestBlocks {
         peer: PublicKey,
         request: SyncRequest,
-        transfer: Transfer,
+        transfer: SyncTransfer,
         reply: oneshot::Sender<Result<SyncResponse, RequestError>>,
     },
     RequestStatus {
@@ -263,7 +263,7 @@ pub(crate) enum Command {
     SetOptional(BTreeSet<PublicKey>),
     SetValidators(BTreeSet<PublicKey>),
     Dial(Multiaddr),
-    Report(PublicKey, Fault),
+    Report(PublicKey, PeerFault),
     Announce(PublicKey),
     Reconnect(PublicKey),
     Restart,
@@ -273,18 +273,18 @@ pub(crate) enum Command {
 #[derive(Clone, Debug)]
 pub struct Network {
     pub(crate) key: PublicKey,
-    pub(crate) commands: mpsc::Sender<Command>,
+    pub(crate) commands: mpsc::Sender<NetworkCommand>,
     /// A separate queue for messages with transactions, so that votes do not wait behind them.
-    pub(crate) transactions: mpsc::Sender<Command>,
+    pub(crate) transaction_commands: mpsc::Sender<NetworkCommand>,
     /// A separate queue for verdicts on gossip messages that cause nothing to be sent. They do not
     /// wake the service, which handles them with its next event or tick.
-    pub(crate) verdicts: mpsc::Sender<Command>,
+    pub(crate) verdict_commands: mpsc::Sender<NetworkCommand>,
     pub(crate) peers: watch::Receiver<Arc<Vec<PeerInfo>>>,
     pub(crate) addresses: watch::Receiver<Vec<String>>,
     pub(crate) max_consensus_bytes: usize,
-    pub(crate) metrics: Metrics,
+    pub(crate) metrics: NetworkMetrics,
     /// Counts the bytes of the answers to the sync requests of this handle.
-    pub(crate) answer_bytes: ByteCounter,
+    pub(crate) sync_answer_bytes: ByteCounter,
     pub(crate) shutdown: CancellationToken,
 }
 
@@ -298,7 +298,7 @@ impl Network {
     #[must_use]
     pub fn counting_answers(&self, counter: ByteCounter) -> Self {
         Self {
-            answer_bytes: counter,
+            sync_answer_bytes: counter,
             ..self.clone()
         }
     }
@@ -316,7 +316,7 @@ impl Network {
             });
         }
 
-        self.offer(Command::PublishConsensus(bytes), "consensus_out")
+        self.offer(NetworkCommand::PublishConsensus(bytes), "consensus_out")
     }
 
     /// Gossips a vote or a proposal. Unlike with [`Network::publish_consensus`], peers do not relay
@@ -326,7 +326,7 @@ impl Network {
     /// As [`Network::publish_consensus`].
     pub fn publish_directly(&self, bytes: Vec<u8>) -> Result<(), PublishError> {
         if self.is_short_enough_for_direct_topic(&bytes) {
-            self.offer(Command::PublishDirectly(bytes), "consensus_out")
+            self.offer(NetworkCommand::PublishDirectly(bytes), "consensus_out")
         } else {
             self.publish_consensus(bytes)
         }
@@ -340,7 +340,7 @@ impl Network {
     /// As [`Network::publish_consensus`].
     pub fn publish_heartbeat(&self, bytes: Vec<u8>) -> Result<(), PublishError> {
         if self.is_short_enough_for_direct_topic(&bytes) {
-            self.offer(Command::PublishHeartbeat(bytes), "consensus_out")
+            self.offer(NetworkCommand::PublishHeartbeat(bytes), "consensus_out")
         } else {
             self.publish_consensus(bytes)
         }
@@ -348,7 +348,7 @@ impl Network {
 
     /// Returns whether a received message came on the direct topic, and is short enough to be kept
     /// for a later relay.
-    pub fn is_short_and_direct(&self, token: &MessageToken, bytes: &[u8]) -> bool {
+    pub fn is_short_and_direct(&self, token: &GossipMessageToken, bytes: &[u8]) -> bool {
         token.is_direct && self.is_short_enough_for_direct_topic(bytes)
     }
 
@@ -356,7 +356,7 @@ impl Network {
     fn is_short_enough_for_direct_topic(&self, bytes: &[u8]) -> bool {
         // Count only connected peers, because a relay sends nothing to a peer that is offline.
         let peers = self.peers.borrow();
-        let connected_count = peers.iter().filter(|peer| peer.connected).count();
+        let connected_count = peers.iter().filter(|peer| peer.is_connected).count();
         bytes.len() <= MAX_DIRECT_RELAY_BYTES / connected_count.max(1)
     }
 
@@ -373,14 +373,14 @@ impl Network {
             });
         }
 
-        self.offer(Command::PublishRecord(bytes), "record_out")
+        self.offer(NetworkCommand::PublishRecord(bytes), "record_out")
     }
 
     /// Asks every connected peer for its status ahead of the next regular exchange. The answers
     /// arrive as [`NetworkEvent::StatusOf`]. Never waits.
     pub fn ask_statuses(&self) {
         // If the queue is full, the statuses arrive with the next regular exchange.
-        let _ = self.offer(Command::AskStatuses, "statuses");
+        let _ = self.offer(NetworkCommand::AskStatuses, "statuses");
     }
 
     /// Gossips transactions, in as few messages as fit. Never waits. A transaction longer than
@@ -396,7 +396,7 @@ impl Network {
             MAX_TRANSACTIONS_PER_MESSAGE,
         );
         for message in messages {
-            self.offer_transactions(Command::PublishTransactions(message))?;
+            self.offer_transactions(NetworkCommand::PublishTransactions(message))?;
         }
         Ok(())
     }
@@ -418,33 +418,33 @@ impl Network {
         );
         for batch in batches {
             let batch = batch.into_iter().cloned().collect();
-            self.offer_transactions(Command::SendTransactions(to, batch))?;
+            self.offer_transactions(NetworkCommand::SendTransactions(to, batch))?;
         }
         Ok(())
     }
 
     /// Accepts a message: it is relayed to further peers, unless its author reached all of them.
-    pub fn accept(&self, token: MessageToken) {
+    pub fn accept(&self, token: GossipMessageToken) {
         let queue = self.queue_for_accepting(&token);
         let _ = self.try_enqueue(
             queue,
-            Command::Judge(token, GossipValidation::Accept),
+            NetworkCommand::Judge(token, GossipValidation::Accept),
             "verdict",
         );
     }
 
     /// Accepts a consensus heartbeat. The heartbeat shows that the peer which delivered it is
     /// alive, and so saves a ping.
-    pub fn accept_heartbeat(&self, token: MessageToken) {
+    pub fn accept_heartbeat(&self, token: GossipMessageToken) {
         let queue = self.queue_for_accepting(&token);
-        let _ = self.try_enqueue(queue, Command::AcceptHeartbeat(token), "verdict");
+        let _ = self.try_enqueue(queue, NetworkCommand::AcceptHeartbeat(token), "verdict");
     }
 
     /// Returns the queue for the verdict that accepts a message. A message on a direct topic is not
     /// relayed, so its verdict need not wake the service.
-    fn queue_for_accepting(&self, token: &MessageToken) -> &mpsc::Sender<Command> {
+    fn queue_for_accepting(&self, token: &GossipMessageToken) -> &mpsc::Sender<NetworkCommand> {
         if token.is_direct {
-            &self.verdicts
+            &self.verdict_commands
         } else {
             &self.commands
         }
@@ -453,24 +453,30 @@ impl Network {
     /// Accepts a consensus message, and relays it even if it came on the direct topic. Use this
     /// when the author may have sent the message to this node only, although the topic claims that
     /// every validator got it.
-    pub fn accept_and_relay(&self, token: MessageToken, bytes: &[u8]) {
+    pub fn accept_and_relay(&self, token: GossipMessageToken, bytes: &[u8]) {
         let is_direct = token.is_direct;
         self.accept(token);
         if is_direct {
-            let _ = self.offer(Command::PublishConsensus(bytes.to_vec()), "consensus_out");
+            let _ = self.offer(
+                NetworkCommand::PublishConsensus(bytes.to_vec()),
+                "consensus_out",
+            );
         }
     }
 
     /// Ignores a message that is valid but not useful (too old, of an unknown epoch): it is not
     /// relayed, and no peer is penalised.
-    pub fn ignore(&self, token: MessageToken) {
-        let verdict = Command::Judge(token, GossipValidation::Ignore);
-        let _ = self.try_enqueue(&self.verdicts, verdict, "verdict");
+    pub fn ignore(&self, token: GossipMessageToken) {
+        let verdict = NetworkCommand::Judge(token, GossipValidation::Ignore);
+        let _ = self.try_enqueue(&self.verdict_commands, verdict, "verdict");
     }
 
     /// Rejects an invalid message: it is not relayed, and the peer that relayed it is penalised.
-    pub fn reject(&self, token: MessageToken) {
-        let _ = self.offer(Command::Judge(token, GossipValidation::Reject), "verdict");
+    pub fn reject(&self, token: GossipMessageToken) {
+        let _ = self.offer(
+            NetworkCommand::Judge(token, GossipValidation::Reject),
+            "verdict",
+        );
     }
 
     /// Asks a peer for up to `count` blocks, starting at height `from`. Returns the blocks in the
@@ -516,11 +522,11 @@ impl Network {
         let (response, _) = self.request_sync(peer, request, MIN_SYNC_SPEED).await?;
 
         let blocks = Vec::<SyncBlock>::try_from(response).map_err(|error| {
-            self.report(peer, Fault::Garbage);
+            self.report(peer, PeerFault::Garbage);
             RequestError::from(error)
         })?;
         if blocks.len() > count as usize {
-            self.report(peer, Fault::Oversized);
+            self.report(peer, PeerFault::Oversized);
             return Err(RequestError::TooMany {
                 found: blocks.len(),
                 asked: count,
@@ -605,7 +611,7 @@ impl Network {
         response
             .into_items(max_items, transferred_bytes)
             .map_err(|error| {
-                self.report(peer, Fault::Oversized);
+                self.report(peer, PeerFault::Oversized);
                 RequestError::from(error)
             })
     }
@@ -618,14 +624,14 @@ impl Network {
         speed: MinSpeed,
     ) -> Result<(SyncResponse, usize), RequestError> {
         let received = ByteCounter::default();
-        let transfer = Transfer {
-            counters: vec![received.clone(), self.answer_bytes.clone()],
+        let transfer = SyncTransfer {
+            answer_byte_counters: vec![received.clone(), self.sync_answer_bytes.clone()],
             abandoned: CancellationToken::new(),
         };
         let _abandon_on_drop = transfer.abandoned.clone().drop_guard();
 
         let (reply, answer) = oneshot::channel();
-        let command = Command::RequestBlocks {
+        let command = NetworkCommand::RequestBlocks {
             peer,
             request,
             transfer,
@@ -642,7 +648,7 @@ impl Network {
             Ok(response) => response,
             Err(too_slow) if received.total() > 0 => return Err(RequestError::TooSlow(too_slow)),
             Err(_) => {
-                self.report(peer, Fault::Unanswered);
+                self.report(peer, PeerFault::Unanswered);
                 return Err(RequestError::Timeout);
             }
         };
@@ -657,7 +663,7 @@ impl Network {
     pub async fn request_status(&self, peer: PublicKey) -> Result<PeerStatus, RequestError> {
         let (reply, answer) = oneshot::channel();
         self.commands
-            .send(Command::RequestStatus { peer, reply })
+            .send(NetworkCommand::RequestStatus { peer, reply })
             .await
             .map_err(|_| RequestError::Ended)?;
 
@@ -669,14 +675,14 @@ impl Network {
     /// with an empty list of addresses keeps those learned from the peer book and from peers.
     pub async fn set_allowed(&self, peers: BTreeMap<PublicKey, Vec<String>>) {
         // Sending fails only if the network has ended, which the handle of its task reports.
-        let _ = self.commands.send(Command::SetAllowed(peers)).await;
+        let _ = self.commands.send(NetworkCommand::SetAllowed(peers)).await;
     }
 
     /// Replaces the set of admitted peers that may be gone for good. This node stops dialling such
     /// a peer after a few failed attempts in a row, but still accepts its connections.
     pub async fn set_optional(&self, peers: BTreeSet<PublicKey>) {
         // Sending fails only if the network has ended, which the handle of its task reports.
-        let _ = self.commands.send(Command::SetOptional(peers)).await;
+        let _ = self.commands.send(NetworkCommand::SetOptional(peers)).await;
     }
 
     /// Replaces the set of admitted peers that are validators or about to become validators. These
@@ -684,7 +690,10 @@ impl Network {
     /// Until the first call, every admitted peer counts as a validator.
     pub async fn set_validators(&self, peers: BTreeSet<PublicKey>) {
         // Sending fails only if the network has ended, which the handle of its task reports.
-        let _ = self.commands.send(Command::SetValidators(peers)).await;
+        let _ = self
+            .commands
+            .send(NetworkCommand::SetValidators(peers))
+            .await;
     }
 
     /// Dials an address, with or without `/p2p/…`. The peer that answers must be on the allow list.
@@ -695,30 +704,30 @@ impl Network {
         let parsed = address.parse().map_err(|_| NetworkError::Address {
             address: address.to_owned(),
         })?;
-        let _ = self.commands.send(Command::Dial(parsed)).await;
+        let _ = self.commands.send(NetworkCommand::Dial(parsed)).await;
         Ok(())
     }
 
     /// Penalises a peer for a fault that the caller has detected.
-    pub fn report(&self, peer: PublicKey, fault: Fault) {
-        let _ = self.offer(Command::Report(peer, fault), "report");
+    pub fn report(&self, peer: PublicKey, fault: PeerFault) {
+        let _ = self.offer(NetworkCommand::Report(peer, fault), "report");
     }
 
     /// Announces this node's gossip subscriptions to a peer again. Never waits.
     pub fn announce(&self, peer: PublicKey) {
-        let _ = self.offer(Command::Announce(peer), "repair");
+        let _ = self.offer(NetworkCommand::Announce(peer), "repair");
     }
 
     /// Closes all connections to a peer and dials it again, resolving its host names afresh. Never
     /// waits.
     pub fn reconnect(&self, peer: PublicKey) {
-        let _ = self.offer(Command::Reconnect(peer), "repair");
+        let _ = self.offer(NetworkCommand::Reconnect(peer), "repair");
     }
 
     /// Closes all connections, listens again and dials all peers, with a fresh gossip state. Never
     /// waits.
     pub fn restart(&self) {
-        let _ = self.offer(Command::Restart, "repair");
+        let _ = self.offer(NetworkCommand::Restart, "repair");
     }
 
     /// Returns the admitted and the connected peers, by key.
@@ -735,7 +744,7 @@ impl Network {
     pub fn connected(&self) -> Vec<PublicKey> {
         self.peers()
             .iter()
-            .filter(|peer| peer.connected)
+            .filter(|peer| peer.is_connected)
             .map(|peer| peer.key)
             .collect()
     }
@@ -748,7 +757,7 @@ impl Network {
     /// Returns how many consensus messages were dropped since the start because the node did not
     /// read them from the event queue in time.
     pub fn consensus_dropped(&self) -> u64 {
-        self.metrics.dropped_so_far("consensus")
+        self.metrics.dropped_count("consensus")
     }
 
     /// Ends the network: connections are closed, the peer book is written.
@@ -756,20 +765,20 @@ impl Network {
         self.shutdown.cancel();
     }
 
-    fn offer(&self, command: Command, kind: &'static str) -> Result<(), PublishError> {
+    fn offer(&self, command: NetworkCommand, kind: &'static str) -> Result<(), PublishError> {
         self.try_enqueue(&self.commands, command, kind)
     }
 
-    fn offer_transactions(&self, command: Command) -> Result<(), PublishError> {
-        self.try_enqueue(&self.transactions, command, "transactions_out")
+    fn offer_transactions(&self, command: NetworkCommand) -> Result<(), PublishError> {
+        self.try_enqueue(&self.transaction_commands, command, "transactions_out")
     }
 
     /// Queues a command without waiting. If the queue is full, drops the command and counts it
     /// under the metric label `kind`.
     fn try_enqueue(
         &self,
-        queue: &mpsc::Sender<Command>,
-        command: Command,
+        queue: &mpsc::Sender<NetworkCommand>,
+        command: NetworkCommand,
         kind: &'static str,
     ) -> Result<(), PublishError> {
         queue.try_send(command).map_err(|error| match error {

@@ -35,14 +35,14 @@ struct TooManyHandshakes(IpAddr);
 
 /// A behaviour whose only job is to refuse inbound connections for which no handshake slot is free.
 #[derive(Default)]
-pub(crate) struct Handshakes {
+pub(crate) struct HandshakeLimiter {
     pending_handshakes: BTreeMap<ConnectionId, IpAddr>,
     /// The addresses from which an admitted peer has been connected, each with its last connection.
     /// Connection ids only grow, so the lowest id marks the least recently used address.
     known_addresses: BTreeMap<IpAddr, ConnectionId>,
 }
 
-impl Handshakes {
+impl HandshakeLimiter {
     /// Takes over the known addresses of a swarm that is being replaced.
     pub(crate) fn inherit(&mut self, old: &mut Self) {
         self.known_addresses = std::mem::take(&mut old.known_addresses);
@@ -88,7 +88,7 @@ fn ip_of(address: &Multiaddr) -> Option<IpAddr> {
     })
 }
 
-impl NetworkBehaviour for Handshakes {
+impl NetworkBehaviour for HandshakeLimiter {
     type ConnectionHandler = dummy::ConnectionHandler;
     type ToSwarm = Infallible;
 
@@ -170,9 +170,9 @@ mod tests {
 
     #[test]
     fn handshake_slots_are_reserved_for_known_addresses() {
-        let mut places = Handshakes::default();
+        let mut places = HandshakeLimiter::default();
         // Years of pods with new addresses, and then a restart of the network.
-        let mut old = Handshakes::default();
+        let mut old = HandshakeLimiter::default();
         for number in 0..MAX_ALLOWED_PEERS {
             let pod = std::net::Ipv6Addr::from(number as u128);
             old.remember(&pod.into(), ConnectionId::new_unchecked(number));
@@ -181,7 +181,7 @@ mod tests {
         places.inherit(&mut old);
         assert_eq!(places.known_addresses.len(), MAX_ALLOWED_PEERS);
         let mut id = 0;
-        let mut open = |places: &mut Handshakes, from: u8| {
+        let mut open = |places: &mut HandshakeLimiter, from: u8| {
             id += 1;
             let id = ConnectionId::new_unchecked(id);
             let opened = places.handle_pending_inbound_connection(id, &address(9), &address(from));

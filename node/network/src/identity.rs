@@ -30,18 +30,18 @@ pub(crate) fn keypair(key: &KeyPair) -> identity::Keypair {
 
 /// Parses a peer's address and strips its `/p2p/…` suffix. Returns `None` if the text is not an
 /// address, is too long, or names another peer.
-pub(crate) fn address_of(key: &PublicKey, text: &str) -> Option<Multiaddr> {
-    strip_peer(key, text.parse().ok()?)
+pub(crate) fn parse_peer_address(key: &PublicKey, text: &str) -> Option<Multiaddr> {
+    strip_peer_id(key, text.parse().ok()?)
 }
 
 /// Returns whether a text is an address under which this peer can be dialled.
 pub fn is_address_of(key: &PublicKey, text: &str) -> bool {
-    address_of(key, text).is_some()
+    parse_peer_address(key, text).is_some()
 }
 
 /// Strips the `/p2p/…` suffix from an address. Returns `None` if the address names another peer, is
 /// empty, or is too long.
-pub(crate) fn strip_peer(key: &PublicKey, mut address: Multiaddr) -> Option<Multiaddr> {
+pub(crate) fn strip_peer_id(key: &PublicKey, mut address: Multiaddr) -> Option<Multiaddr> {
     if address.len() > super::limits::MAX_ADDRESS_BYTES {
         return None;
     }
@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn peer_ids_are_keys() {
+    fn a_peer_id_converts_to_and_from_its_public_key() {
         let key = KeyPair::from_seed(&[9; 32]);
         let peer = keypair(&key).public().to_peer_id();
         assert_eq!(peer, peer_id(&key.public()));
@@ -94,11 +94,11 @@ mod tests {
         let plain = "/dns4/node1/tcp/50051";
         let full = format!("{plain}/p2p/{}", key.peer_id());
         let expected: Multiaddr = plain.parse().unwrap();
-        assert_eq!(address_of(&key, plain), Some(expected.clone()));
-        assert_eq!(address_of(&key, &full), Some(expected));
-        assert_eq!(address_of(&other, &full), None);
+        assert_eq!(parse_peer_address(&key, plain), Some(expected.clone()));
+        assert_eq!(parse_peer_address(&key, &full), Some(expected));
+        assert_eq!(parse_peer_address(&other, &full), None);
         for bad in ["", "node1:50051", "/ip4/300.0.0.1/tcp/1"] {
-            assert_eq!(address_of(&key, bad), None, "{bad:?}");
+            assert_eq!(parse_peer_address(&key, bad), None, "{bad:?}");
         }
     }
 }

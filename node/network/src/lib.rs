@@ -72,11 +72,12 @@ pub use detached::detached;
 pub use error::{ListenFault, NetworkError, PublishError, RequestError};
 pub use events::NetworkEvents;
 pub use handle::{
-    BlocksReply, MessageToken, Network, NetworkConfig, NetworkEvent, PeerInfo, StatusSource,
+    GossipMessageToken, Network, NetworkConfig, NetworkEvent, PeerInfo, StatusSource,
+    SyncReplyChannel,
 };
 pub use identity::is_address_of;
 pub use metrics::declare_metrics;
-pub use score::Fault;
+pub use score::PeerFault;
 
 /// How long the swarm may take to report its first listen address.
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -107,16 +108,16 @@ impl Network {
     ) -> Result<Started, NetworkError> {
         let key = config.key.public();
         let advertised = config
-            .advertise
+            .advertised_addresses
             .iter()
             .map(|text| {
-                identity::address_of(&key, text).ok_or_else(|| NetworkError::Address {
+                identity::parse_peer_address(&key, text).ok_or_else(|| NetworkError::Address {
                     address: text.clone(),
                 })
             })
             .collect::<Result<Vec<Multiaddr>, _>>()?;
 
-        let topics = behaviour::Topics::new(&config.chain);
+        let topics = behaviour::GossipTopics::new(&config.chain);
         let make_swarm = {
             let config = config.clone();
             let topics = topics.clone();
@@ -127,7 +128,7 @@ impl Network {
                     &config.chain,
                     &topics,
                     config.max_block_bytes,
-                    &config.agent,
+                    &config.agent_version,
                     hide_listen_addresses,
                     metrics,
                 )
@@ -139,11 +140,11 @@ impl Network {
         }
 
         let listen_error = |why: ListenFault| NetworkError::Listen {
-            address: config.listen,
+            address: config.listen_address,
             why,
         };
-        let mut address = Multiaddr::from(config.listen.ip());
-        address.push(Protocol::Tcp(config.listen.port()));
+        let mut address = Multiaddr::from(config.listen_address.ip());
+        address.push(Protocol::Tcp(config.listen_address.port()));
         swarm
             .listen_on(address)
             .map_err(|error| listen_error(error.into()))?;
@@ -171,10 +172,12 @@ impl Network {
             Protocol::Tcp(port) => Some(port),
             _ => None,
         });
-        let mut listen_address = Multiaddr::from(config.listen.ip());
-        listen_address.push(Protocol::Tcp(bound_port.unwrap_or(config.listen.port())));
+        let mut listen_address = Multiaddr::from(config.listen_address.ip());
+        listen_address.push(Protocol::Tcp(
+            bound_port.unwrap_or(config.listen_address.port()),
+        ));
 
-        let metrics = metrics::Metrics::new(registry);
+        let metrics = metrics::NetworkMetrics::new(registry);
         let library_metrics = libp2p::metrics::Metrics::new(registry);
 
         let (commands, command_receiver) = mpsc::channel(limits::COMMAND_QUEUE);
@@ -189,9 +192,9 @@ impl Network {
         let (events, event_receiver) = events::event_channel(metrics.clone());
         let shutdown = CancellationToken::new();
 
-        let book = config.book.as_deref().map(book::Book::read);
+        let book = config.peer_book_path.as_deref().map(book::Book::read);
         let now = std::time::Instant::now();
-        let service = service::Service::new(service::Parts {
+        let service = service::NetworkService::new(service::NetworkServiceParts {
             swarm,
             // The traffic of a restarted swarm is not counted, because the library can register its
             // byte counter only once.
@@ -202,9 +205,9 @@ impl Network {
             max_consensus_bytes: behaviour::max_consensus_bytes(config.max_block_bytes),
             advertised_addresses: advertised,
             commands: command_receiver,
-            own_commands: commands.downgrade(),
-            transactions: transaction_receiver,
-            verdicts: verdict_receiver,
+            command_sender: commands.downgrade(),
+            transaction_commands: transaction_receiver,
+            verdict_commands: verdict_receiver,
             events,
             peers: peers::Peers::new(
                 key,
@@ -214,10 +217,10 @@ impl Network {
             ),
             peers_sender,
             addresses_sender,
-            book_path: config.book,
-            status,
+            book_path: config.peer_book_path,
+            status_source: status,
             metrics: metrics.clone(),
-            library_metrics,
+            libp2p_metrics: library_metrics,
             shutdown: shutdown.clone(),
             first_bound_address,
         });
@@ -226,13 +229,13 @@ impl Network {
         let network = Self {
             key,
             commands,
-            transactions,
-            verdicts,
+            transaction_commands: transactions,
+            verdict_commands: verdicts,
             peers,
             addresses,
             max_consensus_bytes: behaviour::max_consensus_bytes(config.max_block_bytes),
             metrics,
-            answer_bytes: speed::ByteCounter::default(),
+            sync_answer_bytes: speed::ByteCounter::default(),
             shutdown,
         };
         Ok((network, event_receiver, task))

@@ -222,7 +222,7 @@ pub const MAX_QUEUED_TRANSACTION_BYTES: usize = 8 << 20;
 /// Most bytes of records that wait for the node; more are dropped and counted.
 pub const MAX_QUEUED_RECORD_BYTES: usize = 4 << 20;
 
-/// Points at which a peer is banned. See [`super::Fault`].
+/// Points at which a peer is banned. See [`super::PeerFault`].
 pub const BAN_SCORE: u32 = 100;
 /// Points that are forgiven per second.
 pub const SCORE_DECAY_PER_S: f64 = 1.0;

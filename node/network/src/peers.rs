@@ -13,7 +13,7 @@ use super::{
     PeerInfo, PeerStatus,
     book::{Book, BookPeer},
     connection::{Connection, ProcessId},
-    identity::{address_of, is_unspecified, strip_peer},
+    identity::{is_unspecified, parse_peer_address, strip_peer_id},
     limits::{
         CONSENSUS_BYTES_PER_S, CONSENSUS_MESSAGES_PER_S, DIAL_BACKOFF_MAX, DIAL_BACKOFF_MIN,
         DOUBTED_AFTER, FLAT_DIALS, MAX_ADDRESSES_PER_PEER, MAX_ALLOWED_PEERS, MAX_BOOK_PEERS,
@@ -21,7 +21,7 @@ use super::{
         RECORD_BYTES_PER_S, RECORD_MESSAGES_PER_S, REQUESTS_PER_S, STATUS_DELAY, STATUS_INTERVAL,
         STATUS_TTL, TICK, TRANSACTION_BYTES_PER_S, TRANSACTION_MESSAGES_PER_S,
     },
-    score::{Fault, Score, TokenBucket},
+    score::{PeerFault, PeerPenaltyScore, TokenBucket},
     speed::ByteCounter,
 };
 
@@ -34,7 +34,7 @@ const MAX_OBSERVER_DIALS: usize = MAX_PENDING_OUTGOING as usize / 2;
 
 /// Kinds of traffic with a rate limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Traffic {
+pub(crate) enum TrafficKind {
     Consensus,
     Transactions,
     Records,
@@ -54,7 +54,7 @@ struct Peer {
     /// Open connections, the oldest first.
     connections: Vec<Connection>,
     /// Unix time of the peer's last status, or 0 if the peer has never sent one.
-    last_connected_s: u64,
+    last_status_unix_s: u64,
     rtt: Option<Duration>,
     /// The time of the last pong, or of a later heartbeat that counts as a pong.
     last_sign_of_life_at: Option<Instant>,
@@ -85,7 +85,7 @@ struct Peer {
     /// Whether the peer may be gone for good. See [`MAX_OPTIONAL_PEER_DIALS`].
     is_optional: bool,
     consecutive_failed_dials: u32,
-    score: Score,
+    score: PeerPenaltyScore,
     consensus_limits: TrafficLimits,
     transaction_limits: TrafficLimits,
     record_limits: TrafficLimits,
@@ -113,7 +113,7 @@ impl Peer {
             learned_addresses: Vec::new(),
             last_working_address: None,
             connections: Vec::new(),
-            last_connected_s: 0,
+            last_status_unix_s: 0,
             rtt: None,
             last_sign_of_life_at: None,
             sync_bytes: ByteCounter::default(),
@@ -133,7 +133,7 @@ impl Peer {
             dial_due_at: now,
             is_optional: false,
             consecutive_failed_dials: 0,
-            score: Score::default(),
+            score: PeerPenaltyScore::default(),
             consensus_limits: TrafficLimits {
                 messages: TokenBucket::new(now, CONSENSUS_MESSAGES_PER_S),
                 bytes: TokenBucket::new(now, CONSENSUS_BYTES_PER_S),
@@ -262,7 +262,7 @@ impl Peers {
                     .by_key
                     .entry(entry.public_key)
                     .or_insert_with(|| Peer::new(now));
-                peer.last_connected_s = entry.last_connected_s;
+                peer.last_status_unix_s = entry.last_connected_s;
                 peer.learned_addresses = parse_addresses(&entry.public_key, &entry.addresses);
             }
         }
@@ -318,7 +318,7 @@ impl Peers {
         // While there is room, keep former peers that are not on the list, for their addresses.
         let has_room = self.by_key.len() <= MAX_ALLOWED_PEERS + MAX_BOOK_PEERS;
         self.by_key.retain(|_, peer| {
-            let was_ever_connected = peer.last_connected_s > 0;
+            let was_ever_connected = peer.last_status_unix_s > 0;
             peer.is_allowed || !peer.connections.is_empty() || (has_room && was_ever_connected)
         });
 
@@ -363,7 +363,7 @@ impl Peers {
     pub(crate) fn learn(&mut self, key: &PublicKey, addresses: impl Iterator<Item = Multiaddr>) {
         if let Some(peer) = self.by_key.get_mut(key).filter(|peer| peer.is_allowed) {
             let addresses: Vec<_> = addresses
-                .filter_map(|address| strip_peer(key, address))
+                .filter_map(|address| strip_peer_id(key, address))
                 .filter(|address| !is_unspecified(address))
                 .take(MAX_ADDRESSES_PER_PEER)
                 .collect();
@@ -466,7 +466,7 @@ impl Peers {
         peer.closed_by_peer_at = None;
         peer.is_dialling = false;
         peer.consecutive_failed_dials = 0;
-        if let Some(address) = address.and_then(|address| strip_peer(key, address)) {
+        if let Some(address) = address.and_then(|address| strip_peer_id(key, address)) {
             peer.last_working_address = Some(address);
         }
         self.has_info_changed = true;
@@ -534,7 +534,7 @@ impl Peers {
 
             peer.sync_bytes_at_last_check = total;
             for open in &mut peer.connections {
-                open.transferred(now);
+                open.record_transfer(now);
             }
         }
     }
@@ -615,9 +615,11 @@ impl Peers {
     /// its connections. Release 0.5 relies on gossip announcements instead. That release is
     /// recognised by its pings, which carry no process ID.
     pub(crate) fn relays_in_doubt(&self, key: &PublicKey) -> bool {
-        self.by_key
-            .get(key)
-            .is_some_and(|peer| peer.connections.iter().all(|open| open.process.is_some()))
+        self.by_key.get(key).is_some_and(|peer| {
+            peer.connections
+                .iter()
+                .all(|open| open.remote_process.is_some())
+        })
     }
 
     /// Returns the peers that may connect now.
@@ -638,7 +640,7 @@ impl Peers {
         rtt: Duration,
     ) {
         if let Some(open) = self.connection_mut(key, connection) {
-            open.pong(now);
+            open.record_pong(now);
         }
         if let Some(peer) = self.by_key.get_mut(key) {
             peer.rtt = Some(rtt);
@@ -659,7 +661,7 @@ impl Peers {
     pub(crate) fn heartbeat(&mut self, read_at: Instant, key: &PublicKey) {
         if let Some(peer) = self.by_key.get_mut(key)
             && let [only_connection] = &mut peer.connections[..]
-            && only_connection.heartbeat(read_at)
+            && only_connection.record_heartbeat(read_at)
         {
             peer.last_sign_of_life_at = Some(read_at);
         }
@@ -673,7 +675,7 @@ impl Peers {
         process: ProcessId,
     ) {
         if let Some(open) = self.connection_mut(key, connection) {
-            open.process = Some(process);
+            open.remote_process = Some(process);
         }
     }
 
@@ -770,7 +772,7 @@ impl Peers {
     }
 
     /// Records whether the last status of a peer holds until the peer pushes another.
-    pub(crate) fn set_pushes(&mut self, key: &PublicKey, pushes: bool) {
+    pub(crate) fn set_promised_to_push(&mut self, key: &PublicKey, pushes: bool) {
         if let Some(peer) = self.by_key.get_mut(key) {
             peer.has_promised_to_push = pushes;
         }
@@ -786,7 +788,7 @@ impl Peers {
 
     /// Records the end of a status exchange that this node started. If no status is recorded next,
     /// the exchange is retried soon.
-    pub(crate) fn status_closed(&mut self, now: Instant, key: &PublicKey) {
+    pub(crate) fn status_request_ended(&mut self, now: Instant, key: &PublicKey) {
         if let Some(peer) = self.by_key.get_mut(key) {
             peer.is_status_request_open = false;
             peer.status_due_at = peer.status_due_at.max(now + STATUS_DELAY);
@@ -797,7 +799,13 @@ impl Peers {
     }
 
     /// Records a status of a peer, from its request or its answer.
-    pub(crate) fn status(&mut self, now: Instant, now_s: u64, key: &PublicKey, status: PeerStatus) {
+    pub(crate) fn status_received(
+        &mut self,
+        now: Instant,
+        now_s: u64,
+        key: &PublicKey,
+        status: PeerStatus,
+    ) {
         if let Some(peer) = self.by_key.get_mut(key) {
             if peer.connections.is_empty() {
                 return;
@@ -808,9 +816,9 @@ impl Peers {
             peer.dial_backoff = Duration::ZERO;
             peer.consecutive_refusals = 0;
 
-            let is_first_contact = peer.last_connected_s == 0;
+            let is_first_contact = peer.last_status_unix_s == 0;
             self.is_book_dirty |= is_first_contact;
-            peer.last_connected_s = now_s;
+            peer.last_status_unix_s = now_s;
             self.has_info_changed = true;
         }
     }
@@ -867,18 +875,18 @@ impl Peers {
     }
 
     /// Counts a message against the peer's rate limits. Returns `false` if the peer exceeds them.
-    pub(crate) fn allowance(
+    pub(crate) fn take_allowance(
         &mut self,
         now: Instant,
         key: &PublicKey,
-        traffic: Traffic,
+        traffic: TrafficKind,
         bytes: usize,
     ) -> bool {
         self.by_key.get_mut(key).is_none_or(|peer| match traffic {
-            Traffic::Consensus => peer.consensus_limits.take(now, bytes),
-            Traffic::Transactions => peer.transaction_limits.take(now, bytes),
-            Traffic::Records => peer.record_limits.take(now, bytes),
-            Traffic::Request => peer.request_limit.take(now, 1.0),
+            TrafficKind::Consensus => peer.consensus_limits.take(now, bytes),
+            TrafficKind::Transactions => peer.transaction_limits.take(now, bytes),
+            TrafficKind::Records => peer.record_limits.take(now, bytes),
+            TrafficKind::Request => peer.request_limit.take(now, 1.0),
         })
     }
 
@@ -887,7 +895,7 @@ impl Peers {
         &mut self,
         now: Instant,
         key: &PublicKey,
-        fault: Fault,
+        fault: PeerFault,
     ) -> Option<Duration> {
         let peer = self.by_key.get_mut(key)?;
         let ban = peer.score.charge(now, fault)?;
@@ -909,14 +917,14 @@ impl Peers {
         let info = |(key, peer): (&PublicKey, &Peer)| PeerInfo {
             key: *key,
             addresses: peer.addresses().iter().map(Multiaddr::to_string).collect(),
-            connected: peer.is_reported_connected,
-            subscribed: peer.is_subscribed,
-            banned: peer.score.is_banned(now),
+            is_connected: peer.is_reported_connected,
+            is_subscribed: peer.is_subscribed,
+            is_banned: peer.score.is_banned(now),
             rtt: peer.rtt,
-            last_pong: peer.last_sign_of_life_at,
+            last_alive_at: peer.last_sign_of_life_at,
             status: peer.status.as_ref().map(|(status, _)| status.clone()),
-            status_at: peer.status.as_ref().map(|(_, at)| *at),
-            closed_at: peer
+            status_received_at: peer.status.as_ref().map(|(_, at)| *at),
+            closed_by_peer_at: peer
                 .closed_by_peer_at
                 .filter(|_| peer.is_redialled_since_close),
         };
@@ -941,7 +949,7 @@ impl Peers {
                 .take(MAX_ADDRESSES_PER_PEER)
                 .map(Multiaddr::to_string)
                 .collect(),
-            last_connected_s: peer.last_connected_s,
+            last_connected_s: peer.last_status_unix_s,
         };
         let allowed_peers = self.by_key.iter().filter(|(_, peer)| peer.is_allowed);
         Book::new(allowed_peers.map(entry).collect())
@@ -960,7 +968,7 @@ impl Peers {
 /// Parses up to [`MAX_ADDRESSES_PER_PEER`] addresses of a peer, and warns about unusable ones.
 fn parse_addresses(key: &PublicKey, addresses: &[String]) -> Vec<Multiaddr> {
     let parsed = addresses.iter().filter_map(|text| {
-        let address = address_of(key, text);
+        let address = parse_peer_address(key, text);
         if address.is_none() {
             tracing::warn!(peer = %key, address = text, "ignoring an unusable address of this peer");
         }

@@ -35,7 +35,7 @@ type Payload = [u8; 32];
 /// Marks a ping whose next bytes are the sender's [`ProcessId`].
 const PROCESS_ID_PREFIX: &[u8; 8] = b"axolotl/";
 
-/// Events of [`Pings`].
+/// Events of [`PingBehaviour`].
 #[derive(Debug)]
 pub(crate) enum PingEvent {
     /// A ping of this node was answered, or has failed.
@@ -46,18 +46,18 @@ pub(crate) enum PingEvent {
 
 /// Events from the handler to the behaviour.
 #[derive(Debug)]
-pub(crate) enum PingReport {
+pub(crate) enum PingHandlerEvent {
     Ended(Result<Duration, Failure>),
     ProcessIdentified(ProcessId),
 }
 
 /// The behaviour that sends and answers pings on all connections.
-pub(crate) struct Pings {
+pub(crate) struct PingBehaviour {
     own_process: ProcessId,
     pending_actions: VecDeque<ToSwarm<PingEvent, ()>>,
 }
 
-impl Pings {
+impl PingBehaviour {
     pub(crate) fn new(own_process: ProcessId) -> Self {
         Self {
             own_process,
@@ -75,7 +75,7 @@ impl Pings {
     }
 }
 
-impl NetworkBehaviour for Pings {
+impl NetworkBehaviour for PingBehaviour {
     type ConnectionHandler = PingHandler;
     type ToSwarm = PingEvent;
 
@@ -106,15 +106,15 @@ impl NetworkBehaviour for Pings {
         &mut self,
         peer: PeerId,
         connection: ConnectionId,
-        report: PingReport,
+        report: PingHandlerEvent,
     ) {
         let event = match report {
-            PingReport::Ended(result) => PingEvent::Ended(Event {
+            PingHandlerEvent::Ended(result) => PingEvent::Ended(Event {
                 peer,
                 connection,
                 result,
             }),
-            PingReport::ProcessIdentified(process) => {
+            PingHandlerEvent::ProcessIdentified(process) => {
                 PingEvent::ProcessIdentified(peer, connection, process)
             }
         };
@@ -163,7 +163,7 @@ impl PingHandler {
 
 impl ConnectionHandler for PingHandler {
     type FromBehaviour = ();
-    type ToBehaviour = PingReport;
+    type ToBehaviour = PingHandlerEvent;
     type InboundProtocol = ReadyUpgrade<StreamProtocol>;
     type OutboundProtocol = ReadyUpgrade<StreamProtocol>;
     type InboundOpenInfo = ();
@@ -198,7 +198,7 @@ impl ConnectionHandler for PingHandler {
                     .strip_prefix(PROCESS_ID_PREFIX)
                     .and_then(<[u8]>::first_chunk)
             {
-                let report = PingReport::ProcessIdentified(ProcessId(*process));
+                let report = PingHandlerEvent::ProcessIdentified(ProcessId(*process));
                 return Poll::Ready(ConnectionHandlerEvent::NotifyBehaviour(report));
             }
         }
@@ -237,9 +237,9 @@ impl ConnectionHandler for PingHandler {
         };
 
         self.is_ping_due = false;
-        Poll::Ready(ConnectionHandlerEvent::NotifyBehaviour(PingReport::Ended(
-            result,
-        )))
+        Poll::Ready(ConnectionHandlerEvent::NotifyBehaviour(
+            PingHandlerEvent::Ended(result),
+        ))
     }
 
     fn on_connection_event(

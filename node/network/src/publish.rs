@@ -7,9 +7,9 @@ use std::time::Instant;
 
 use libp2p::gossipsub;
 
-use super::{identity::public_key, service::Service};
+use super::{identity::public_key, service::NetworkService};
 
-impl Service {
+impl NetworkService {
     /// Publishes a vote or a proposal, on the direct topic if that reaches every validator.
     pub(super) fn publish_directly(&mut self, bytes: Vec<u8>) {
         let direct = self.parts.topics.consensus_direct.hash();

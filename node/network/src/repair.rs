@@ -5,9 +5,9 @@ use std::time::Instant;
 
 use axolotl_common::PublicKey;
 
-use super::{RequestError, identity::peer_id, service::Service};
+use super::{RequestError, identity::peer_id, service::NetworkService};
 
-impl Service {
+impl NetworkService {
     /// Sends this node's gossip subscriptions to a peer again.
     pub(super) fn announce(&mut self, peer: &PublicKey) {
         if self.is_connected(peer) {
@@ -54,15 +54,15 @@ impl Service {
 
         // Fail the open requests, which ended with the old swarm. An error from `send` means that
         // the caller has stopped waiting.
-        for (_, (_, reply)) in self.statuses.drain() {
+        for (_, (_, reply)) in self.open_status_requests.drain() {
             if let Some(reply) = reply {
                 let _ = reply.send(Err(RequestError::Restarted));
             }
         }
-        for (_, (_, reply)) in self.blocks.drain() {
+        for (_, (_, reply)) in self.open_sync_requests.drain() {
             let _ = reply.send(Err(RequestError::Restarted));
         }
-        self.transactions = 0;
+        self.open_transaction_request_count = 0;
 
         // The new swarm has no connections, and its allow list is empty.
         let now = Instant::now();

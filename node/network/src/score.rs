@@ -7,7 +7,7 @@ use super::limits::{BAN_MAX, BAN_MEMORY, BAN_MIN, BAN_SCORE, SCORE_DECAY_PER_S};
 /// A fault of a peer. Each costs points; at [`BAN_SCORE`] the peer is banned for a while, and for
 /// twice as long the next time. Points are forgiven slowly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fault {
+pub enum PeerFault {
     /// Bytes that do not decode.
     Garbage,
     /// A message that is longer than allowed, or has too many items.
@@ -26,7 +26,7 @@ pub enum Fault {
     Unanswered,
 }
 
-impl Fault {
+impl PeerFault {
     /// Returns the points that the fault adds to a peer's score.
     pub fn points(self) -> u32 {
         match self {
@@ -55,23 +55,23 @@ impl Fault {
 
 /// The penalty points and bans of one peer.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Score {
-    points: f64,
+pub(crate) struct PeerPenaltyScore {
+    penalty_points: f64,
     last_fault_at: Option<Instant>,
     recent_bans: u32,
     banned_until: Option<Instant>,
 }
 
-impl Score {
+impl PeerPenaltyScore {
     /// Charges a fault. Returns the duration of the ban, if the peer is banned for it.
-    pub(crate) fn charge(&mut self, now: Instant, fault: Fault) -> Option<Duration> {
+    pub(crate) fn charge(&mut self, now: Instant, fault: PeerFault) -> Option<Duration> {
         let elapsed_s = self
             .last_fault_at
             .map_or(0.0, |at| (now - at).as_secs_f64());
-        let remaining_points = (self.points - elapsed_s * SCORE_DECAY_PER_S).max(0.0);
-        self.points = remaining_points + f64::from(fault.points());
+        let remaining_points = (self.penalty_points - elapsed_s * SCORE_DECAY_PER_S).max(0.0);
+        self.penalty_points = remaining_points + f64::from(fault.points());
         self.last_fault_at = Some(now);
-        if self.points < f64::from(BAN_SCORE) || self.is_banned(now) {
+        if self.penalty_points < f64::from(BAN_SCORE) || self.is_banned(now) {
             return None;
         }
 
@@ -85,7 +85,7 @@ impl Score {
         let ban_duration = (BAN_MIN * 2u32.saturating_pow(self.recent_bans.min(16))).min(BAN_MAX);
         self.recent_bans += 1;
         self.banned_until = Some(now + ban_duration);
-        self.points = 0.0;
+        self.penalty_points = 0.0;
         Some(ban_duration)
     }
 
@@ -135,36 +135,42 @@ mod tests {
     use super::*;
 
     #[test]
-    fn faults_add_up_to_a_ban_that_doubles() {
+    fn repeated_faults_ban_a_peer_and_each_ban_doubles_up_to_a_maximum() {
         let start = Instant::now();
-        let mut score = Score::default();
+        let mut score = PeerPenaltyScore::default();
         for _ in 0..2 {
-            assert_eq!(score.charge(start, Fault::InvalidMessage), None);
+            assert_eq!(score.charge(start, PeerFault::InvalidMessage), None);
         }
-        assert_eq!(score.charge(start, Fault::InvalidMessage), Some(BAN_MIN));
+        assert_eq!(
+            score.charge(start, PeerFault::InvalidMessage),
+            Some(BAN_MIN)
+        );
         assert!(score.is_banned(start + BAN_MIN / 2));
         let later = start + BAN_MIN;
         assert!(!score.is_banned(later));
-        assert_eq!(score.charge(later, Fault::WrongChain), Some(BAN_MIN * 2));
+        assert_eq!(
+            score.charge(later, PeerFault::WrongChain),
+            Some(BAN_MIN * 2)
+        );
         let mut at = later;
         for _ in 0..20 {
             at += BAN_MAX;
-            score.charge(at, Fault::WrongChain);
+            score.charge(at, PeerFault::WrongChain);
         }
         assert_eq!(
-            score.charge(at + BAN_MAX, Fault::WrongChain),
+            score.charge(at + BAN_MAX, PeerFault::WrongChain),
             Some(BAN_MAX),
             "bans are bounded"
         );
     }
 
     #[test]
-    fn points_are_forgiven() {
+    fn penalty_points_decay_so_that_rare_faults_never_ban_a_peer() {
         let start = Instant::now();
-        let mut score = Score::default();
+        let mut score = PeerPenaltyScore::default();
         for second in 0..1_000 {
             let now = start + Duration::from_secs(20 * second);
-            assert_eq!(score.charge(now, Fault::Flood), None, "second {second}");
+            assert_eq!(score.charge(now, PeerFault::Flood), None, "second {second}");
         }
     }
 

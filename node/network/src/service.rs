@@ -21,20 +21,20 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Fault, MessageToken, NetworkError, NetworkEvent, PeerInfo, PeerStatus, RequestError,
+    GossipMessageToken, NetworkError, NetworkEvent, PeerFault, PeerInfo, PeerStatus, RequestError,
     StatusSource,
-    behaviour::{Behaviour, BehaviourEvent, Topics, chain_label},
+    behaviour::{Behaviour, BehaviourEvent, GossipTopics, chain_label},
     codec::{SyncResponse, decode_transactions},
     events::EventSender,
     guard::GuardedEvent,
-    handle::{Command, GossipValidation},
+    handle::{GossipValidation, NetworkCommand},
     identity::{is_loopback, peer_id, public_key},
     limits::{
         BOOK_INTERVAL, MAX_RECORD_MESSAGE_BYTES, MAX_TRANSACTIONS_MESSAGE_BYTES,
         MAX_TRANSACTIONS_PER_MESSAGE, QUIET_BEFORE_CLOSE,
     },
-    metrics::Metrics,
-    peers::{PeerChange, Peers, Traffic},
+    metrics::NetworkMetrics,
+    peers::{PeerChange, Peers, TrafficKind},
     pings::PingEvent,
 };
 
@@ -46,45 +46,46 @@ pub(crate) type BlocksAnswer = oneshot::Sender<Result<SyncResponse, RequestError
 pub(crate) type MakeSwarm = Box<dyn Fn() -> Result<Swarm<Behaviour>, NetworkError> + Send>;
 
 /// The settings, channels and components from which the service is built.
-pub(crate) struct Parts {
+pub(crate) struct NetworkServiceParts {
     pub(crate) swarm: Swarm<Behaviour>,
     /// Creates another swarm with the same settings, for a restart of the network.
     pub(crate) make_swarm: MakeSwarm,
     /// The port is never 0, so a restarted swarm listens on the same port.
     pub(crate) listen_address: Multiaddr,
-    pub(crate) topics: Topics,
+    pub(crate) topics: GossipTopics,
     pub(crate) chain: ChainRef,
     pub(crate) max_consensus_bytes: usize,
     pub(crate) advertised_addresses: Vec<Multiaddr>,
-    pub(crate) commands: mpsc::Receiver<Command>,
-    pub(crate) own_commands: mpsc::WeakSender<Command>,
+    pub(crate) commands: mpsc::Receiver<NetworkCommand>,
+    pub(crate) command_sender: mpsc::WeakSender<NetworkCommand>,
     /// Commands that send transactions. They have their own queue, so that they do not delay votes.
-    pub(crate) transactions: mpsc::Receiver<Command>,
+    pub(crate) transaction_commands: mpsc::Receiver<NetworkCommand>,
     /// Validation results for gossip messages that cause nothing to be sent. The queue is drained
     /// but never awaited, because each result would otherwise wake this thread.
-    pub(crate) verdicts: mpsc::Receiver<Command>,
+    pub(crate) verdict_commands: mpsc::Receiver<NetworkCommand>,
     pub(crate) events: EventSender,
     pub(crate) peers: Peers,
     pub(crate) peers_sender: watch::Sender<Arc<Vec<PeerInfo>>>,
     pub(crate) addresses_sender: watch::Sender<Vec<String>>,
     pub(crate) book_path: Option<PathBuf>,
-    pub(crate) status: StatusSource,
-    pub(crate) metrics: Metrics,
-    pub(crate) library_metrics: libp2p::metrics::Metrics,
+    pub(crate) status_source: StatusSource,
+    pub(crate) metrics: NetworkMetrics,
+    pub(crate) libp2p_metrics: libp2p::metrics::Metrics,
     pub(crate) shutdown: CancellationToken,
     pub(crate) first_bound_address: Multiaddr,
 }
 
 /// The task's state.
-pub(crate) struct Service {
-    pub(super) parts: Parts,
+pub(crate) struct NetworkService {
+    pub(super) parts: NetworkServiceParts,
     pub(super) bound_addresses: Vec<Multiaddr>,
     /// Status requests that this node sent, with the callers that wait for the answers.
-    pub(super) statuses: HashMap<rr::OutboundRequestId, (PublicKey, Option<StatusReply>)>,
+    pub(super) open_status_requests:
+        HashMap<rr::OutboundRequestId, (PublicKey, Option<StatusReply>)>,
     /// Sync requests that this node sent, with the callers that wait for the answers.
-    pub(super) blocks: HashMap<rr::OutboundRequestId, (PublicKey, BlocksAnswer)>,
+    pub(super) open_sync_requests: HashMap<rr::OutboundRequestId, (PublicKey, BlocksAnswer)>,
     /// The number of open requests that carry transactions to a peer.
-    pub(super) transactions: usize,
+    pub(super) open_transaction_request_count: usize,
     banned_peers: Vec<PublicKey>,
     /// Whether a heartbeat has postponed a deadline since the timer was set.
     has_new_heartbeat: bool,
@@ -93,14 +94,14 @@ pub(crate) struct Service {
     book_written_at: Instant,
 }
 
-impl Service {
-    pub(crate) fn new(parts: Parts) -> Self {
+impl NetworkService {
+    pub(crate) fn new(parts: NetworkServiceParts) -> Self {
         Self {
             bound_addresses: vec![parts.first_bound_address.clone()],
             parts,
-            statuses: HashMap::new(),
-            blocks: HashMap::new(),
-            transactions: 0,
+            open_status_requests: HashMap::new(),
+            open_sync_requests: HashMap::new(),
+            open_transaction_request_count: 0,
             banned_peers: Vec::new(),
             has_new_heartbeat: false,
             last_request_event_at: Instant::now(),
@@ -123,7 +124,7 @@ impl Service {
                     Some(command) => self.on_command(command),
                     None => break,
                 },
-                Some(command) = self.parts.transactions.recv() => self.on_command(command),
+                Some(command) = self.parts.transaction_commands.recv() => self.on_command(command),
                 event = self.parts.swarm.select_next_some() => self.on_event(event),
                 () = &mut timer => {
                     // Take the verdicts before the tick, because an accepted heartbeat saves a
@@ -156,52 +157,52 @@ impl Service {
     }
 
     fn take_verdicts(&mut self) {
-        while let Ok(verdict) = self.parts.verdicts.try_recv() {
+        while let Ok(verdict) = self.parts.verdict_commands.try_recv() {
             self.on_command(verdict);
         }
     }
 
-    fn on_command(&mut self, command: Command) {
+    fn on_command(&mut self, command: NetworkCommand) {
         match command {
-            Command::PublishConsensus(bytes) => {
+            NetworkCommand::PublishConsensus(bytes) => {
                 let topic = self.parts.topics.consensus.hash();
                 self.publish(topic, bytes, "consensus");
             }
-            Command::PublishDirectly(bytes) => self.publish_directly(bytes),
-            Command::PublishHeartbeat(bytes) => self.publish_heartbeat(bytes),
-            Command::PublishTransactions(bytes) => self.publish_transactions(bytes),
-            Command::PublishRecord(bytes) => {
+            NetworkCommand::PublishDirectly(bytes) => self.publish_directly(bytes),
+            NetworkCommand::PublishHeartbeat(bytes) => self.publish_heartbeat(bytes),
+            NetworkCommand::PublishTransactions(bytes) => self.publish_transactions(bytes),
+            NetworkCommand::PublishRecord(bytes) => {
                 let topic = self.parts.topics.records.hash();
                 self.publish(topic, bytes, "records");
             }
-            Command::SendTransactions(to, batch) => self.send_transactions(to, batch),
-            Command::Judge(token, verdict) => self.judge(&token, verdict),
-            Command::AcceptHeartbeat(token) => self.accept_heartbeat(&token),
-            Command::RequestBlocks {
+            NetworkCommand::SendTransactions(to, batch) => self.send_transactions(to, batch),
+            NetworkCommand::Judge(token, verdict) => self.judge(&token, verdict),
+            NetworkCommand::AcceptHeartbeat(token) => self.accept_heartbeat(&token),
+            NetworkCommand::RequestBlocks {
                 peer,
                 request,
                 transfer,
                 reply,
             } => self.request_blocks(peer, request, transfer, reply),
-            Command::RequestStatus { peer, reply } => self.request_status(peer, Some(reply)),
-            Command::AskStatuses => {
+            NetworkCommand::RequestStatus { peer, reply } => self.request_status(peer, Some(reply)),
+            NetworkCommand::AskStatuses => {
                 let now = Instant::now();
                 self.parts.peers.ask_all(now);
                 self.ask_due_statuses(now);
             }
-            Command::Blocks {
+            NetworkCommand::Blocks {
                 peer,
                 channel,
                 response,
             } => self.send_blocks(&peer, channel, response),
-            Command::SetAllowed(list) => self.set_allowed(&list),
-            Command::SetOptional(keys) => self.parts.peers.set_optional(&keys),
-            Command::SetValidators(keys) => self.parts.peers.set_validators(keys),
-            Command::Dial(address) => self.dial(DialOpts::from(address), None),
-            Command::Report(peer, fault) => self.charge(&peer, fault),
-            Command::Announce(peer) => self.announce(&peer),
-            Command::Reconnect(peer) => self.reconnect(&peer),
-            Command::Restart => self.restart(),
+            NetworkCommand::SetAllowed(list) => self.set_allowed(&list),
+            NetworkCommand::SetOptional(keys) => self.parts.peers.set_optional(&keys),
+            NetworkCommand::SetValidators(keys) => self.parts.peers.set_validators(keys),
+            NetworkCommand::Dial(address) => self.dial(DialOpts::from(address), None),
+            NetworkCommand::Report(peer, fault) => self.charge(&peer, fault),
+            NetworkCommand::Announce(peer) => self.announce(&peer),
+            NetworkCommand::Reconnect(peer) => self.reconnect(&peer),
+            NetworkCommand::Restart => self.restart(),
         }
     }
 
@@ -211,7 +212,7 @@ impl Service {
 
     /// Passes the validation result of a message to gossip, and charges the sender if the message
     /// is rejected.
-    fn judge(&mut self, token: &MessageToken, verdict: GossipValidation) {
+    fn judge(&mut self, token: &GossipMessageToken, verdict: GossipValidation) {
         let acceptance = match verdict {
             GossipValidation::Accept => gossipsub::MessageAcceptance::Accept,
             GossipValidation::Ignore => gossipsub::MessageAcceptance::Ignore,
@@ -226,11 +227,11 @@ impl Service {
         if verdict == GossipValidation::Reject
             && let Some(key) = public_key(&token.source)
         {
-            self.charge(&key, Fault::InvalidMessage);
+            self.charge(&key, PeerFault::InvalidMessage);
         }
     }
 
-    fn accept_heartbeat(&mut self, token: &MessageToken) {
+    fn accept_heartbeat(&mut self, token: &GossipMessageToken) {
         let Some(from) = public_key(&token.source) else {
             return;
         };
@@ -254,7 +255,8 @@ impl Service {
     /// Messages in flight on that connection are lost. This therefore runs only after a heartbeat,
     /// because heartbeats are sent only while no blocks are being decided.
     fn close_duplicates(&mut self, now: Instant) {
-        let has_open_requests = !self.blocks.is_empty() || !self.statuses.is_empty();
+        let has_open_requests =
+            !self.open_sync_requests.is_empty() || !self.open_status_requests.is_empty();
         if has_open_requests || now < self.last_request_event_at + QUIET_BEFORE_CLOSE {
             return;
         }
@@ -366,7 +368,11 @@ impl Service {
     }
 
     fn ask_due_statuses(&mut self, now: Instant) {
-        for peer in self.parts.peers.take_due_statuses(now, &*self.parts.status) {
+        for peer in self
+            .parts
+            .peers
+            .take_due_statuses(now, &*self.parts.status_source)
+        {
             self.request_status(peer, None);
         }
     }
@@ -390,7 +396,7 @@ impl Service {
     }
 
     /// Charges a fault to a peer, and disconnects the peer if that leads to a ban.
-    pub(super) fn charge(&mut self, key: &PublicKey, fault: Fault) {
+    pub(super) fn charge(&mut self, key: &PublicKey, fault: PeerFault) {
         self.parts.metrics.fault(fault.label());
         let ban = self.parts.peers.charge(Instant::now(), key, fault);
         tracing::debug!(peer = %key, fault = fault.label(), "fault of a peer");
@@ -432,7 +438,7 @@ impl Service {
     }
 
     fn on_event(&mut self, event: Event) {
-        self.parts.library_metrics.record(&event);
+        self.parts.libp2p_metrics.record(&event);
         let now = Instant::now();
         match event {
             SwarmEvent::Behaviour(event) => self.on_behaviour(now, event),
@@ -521,7 +527,7 @@ impl Service {
             BehaviourEvent::Gossip(GuardedEvent::Inner(event)) => self.on_gossip(now, event),
             BehaviourEvent::Gossip(GuardedEvent::Reopened(peer)) => {
                 if let Some(key) = public_key(&peer) {
-                    self.charge(&key, Fault::StreamReset);
+                    self.charge(&key, PeerFault::StreamReset);
                 }
             }
             BehaviourEvent::Status(event) => self.on_status(now, event),
@@ -561,7 +567,7 @@ impl Service {
     }
 
     fn on_gossip(&mut self, now: Instant, event: gossipsub::Event) {
-        self.parts.library_metrics.record(&event);
+        self.parts.libp2p_metrics.record(&event);
         let (source, id, message) = match event {
             gossipsub::Event::Message {
                 propagation_source,
@@ -589,7 +595,7 @@ impl Service {
         };
 
         let topics = &self.parts.topics;
-        let token = MessageToken {
+        let token = GossipMessageToken {
             id,
             source,
             is_direct: topics.direct().iter().any(|t| t.hash() == message.topic),
@@ -603,17 +609,17 @@ impl Service {
         // Check the length and the rate before anything is decoded.
         let length = message.data.len();
         let (max_bytes, traffic) = if is_consensus {
-            (self.parts.max_consensus_bytes, Traffic::Consensus)
+            (self.parts.max_consensus_bytes, TrafficKind::Consensus)
         } else if is_record {
-            (MAX_RECORD_MESSAGE_BYTES, Traffic::Records)
+            (MAX_RECORD_MESSAGE_BYTES, TrafficKind::Records)
         } else {
-            (MAX_TRANSACTIONS_MESSAGE_BYTES, Traffic::Transactions)
+            (MAX_TRANSACTIONS_MESSAGE_BYTES, TrafficKind::Transactions)
         };
         let fault = if length > max_bytes {
-            Some(Fault::Oversized)
-        } else if !self.parts.peers.allowance(now, &from, traffic, length) {
+            Some(PeerFault::Oversized)
+        } else if !self.parts.peers.take_allowance(now, &from, traffic, length) {
             self.parts.metrics.dropped("rate");
-            Some(Fault::Flood)
+            Some(PeerFault::Flood)
         } else {
             None
         };
@@ -661,13 +667,13 @@ impl Service {
             Err(error) => {
                 tracing::debug!(peer = %from, %error, "malformed transactions");
                 self.judge(&token, GossipValidation::Ignore);
-                self.charge(&from, Fault::Garbage);
+                self.charge(&from, PeerFault::Garbage);
             }
         }
     }
 
     fn on_identify(&mut self, event: identify::Event) {
-        self.parts.library_metrics.record(&event);
+        self.parts.libp2p_metrics.record(&event);
         let identify::Event::Received { peer_id, info, .. } = event else {
             return;
         };
@@ -675,7 +681,7 @@ impl Service {
             return;
         };
         if info.protocol_version != chain_label(&self.parts.chain) {
-            self.charge(&key, Fault::WrongChain);
+            self.charge(&key, PeerFault::WrongChain);
             return;
         }
 
@@ -697,7 +703,7 @@ impl Service {
     }
 
     fn on_kad(&mut self, event: kad::Event) {
-        self.parts.library_metrics.record(&event);
+        self.parts.libp2p_metrics.record(&event);
         let kad::Event::RoutablePeer { peer, address } = event else {
             return;
         };
@@ -707,7 +713,7 @@ impl Service {
     }
 
     fn on_ping(&mut self, now: Instant, event: ping::Event) {
-        self.parts.library_metrics.record(&event);
+        self.parts.libp2p_metrics.record(&event);
         let Some(key) = public_key(&event.peer) else {
             return;
         };

@@ -61,14 +61,14 @@ impl ByteCounter {
 /// A transfer was given up, because it moved too few bytes within a period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("only {bytes} bytes arrived within {period:?}: the line or the source is too slow")]
-pub struct TooSlow {
+pub struct TransferTooSlow {
     /// Bytes that were moved within the period.
     pub bytes: u64,
     /// Length of the period.
     pub period: Duration,
 }
 
-impl TooSlow {
+impl TransferTooSlow {
     /// Returns whether nothing at all was moved.
     pub fn is_silence(&self) -> bool {
         self.bytes == 0
@@ -137,10 +137,10 @@ impl MinSpeed {
     ///
     /// # Errors
     /// If they are too few.
-    pub fn check(self, bytes: u64) -> Result<(), TooSlow> {
+    pub fn check(self, bytes: u64) -> Result<(), TransferTooSlow> {
         let required_bytes = self.bytes_per_second as f64 * self.period.as_secs_f64();
         if (bytes as f64) < required_bytes {
-            return Err(TooSlow {
+            return Err(TransferTooSlow {
                 bytes,
                 period: self.period,
             });
@@ -156,7 +156,7 @@ impl MinSpeed {
         self,
         counter: &ByteCounter,
         transfer: impl Future<Output = T>,
-    ) -> Result<T, TooSlow> {
+    ) -> Result<T, TransferTooSlow> {
         self.run(counter, transfer, |_| {}).await
     }
 
@@ -170,7 +170,7 @@ impl MinSpeed {
         source: &(dyn fmt::Display + Sync),
         counter: &ByteCounter,
         transfer: impl Future<Output = T>,
-    ) -> Result<T, TooSlow> {
+    ) -> Result<T, TransferTooSlow> {
         let warn = |bytes| warn_of_slow_line(source, bytes, self.period);
         self.run(counter, transfer, warn).await
     }
@@ -180,7 +180,7 @@ impl MinSpeed {
         counter: &ByteCounter,
         transfer: impl Future<Output = T>,
         on_period_end: impl Fn(u64),
-    ) -> Result<T, TooSlow> {
+    ) -> Result<T, TransferTooSlow> {
         let mut transfer = pin!(transfer);
         loop {
             let bytes_before = counter.total();

@@ -14,34 +14,34 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    codec::{Incoming, LimitedCodec, SyncRequest, SyncResponse, WireError},
+    codec::{InboundRequest, LimitedCodec, SyncRequest, SyncResponse, WireError},
     limits::{MAX_SYNC_REQUEST_BYTES, MAX_SYNC_RESPONSE_BYTES, SYNC_TIMEOUT, SYNC_WRITE_TIMEOUT},
     speed::{ByteCounter, MinSpeed},
 };
 
 /// Connects the stream of one request with the parts of this node that wait for its answer.
 #[derive(Debug, Default)]
-pub(crate) struct Transfer {
+pub(crate) struct SyncTransfer {
     /// Each of these counts the bytes of the answer.
-    pub(crate) counters: Vec<ByteCounter>,
+    pub(crate) answer_byte_counters: Vec<ByteCounter>,
     /// Cancelled once nothing waits for the answer, which would otherwise go on occupying the line.
     pub(crate) abandoned: CancellationToken,
 }
 
 /// A message with its transfer. The transfer of a received message is unused.
-pub(crate) type WithTransfer<T> = (T, Transfer);
+pub(crate) type WithTransfer<T> = (T, SyncTransfer);
 
 /// Reads and writes the messages of sync. The library uses a new clone for each stream.
 pub(crate) struct SyncCodec {
-    messages: LimitedCodec<SyncRequest, SyncResponse>,
+    message_codec: LimitedCodec<SyncRequest, SyncResponse>,
     /// The transfer of the request that this clone has written.
-    transfer: Option<Transfer>,
+    transfer: Option<SyncTransfer>,
 }
 
 impl SyncCodec {
     pub(crate) fn new() -> Self {
         Self {
-            messages: LimitedCodec::new(MAX_SYNC_REQUEST_BYTES, MAX_SYNC_RESPONSE_BYTES),
+            message_codec: LimitedCodec::new(MAX_SYNC_REQUEST_BYTES, MAX_SYNC_RESPONSE_BYTES),
             transfer: None,
         }
     }
@@ -56,7 +56,7 @@ impl Clone for SyncCodec {
 
 impl Codec for SyncCodec {
     type Protocol = StreamProtocol;
-    type Request = WithTransfer<Incoming<SyncRequest>>;
+    type Request = WithTransfer<InboundRequest<SyncRequest>>;
     type Response = WithTransfer<SyncResponse>;
 
     async fn write_request<T>(
@@ -69,7 +69,9 @@ impl Codec for SyncCodec {
         T: AsyncWrite + Unpin + Send,
     {
         self.transfer = Some(transfer);
-        self.messages.write_request(protocol, io, request).await
+        self.message_codec
+            .write_request(protocol, io, request)
+            .await
     }
 
     async fn read_request<T>(
@@ -80,8 +82,9 @@ impl Codec for SyncCodec {
     where
         T: AsyncRead + Unpin + Send,
     {
-        let request = timeout(SYNC_TIMEOUT, self.messages.read_request(protocol, io)).await??;
-        Ok((request, Transfer::default()))
+        let request =
+            timeout(SYNC_TIMEOUT, self.message_codec.read_request(protocol, io)).await??;
+        Ok((request, SyncTransfer::default()))
     }
 
     async fn write_response<T>(
@@ -94,15 +97,15 @@ impl Codec for SyncCodec {
         T: AsyncWrite + Unpin + Send,
     {
         let written = ByteCounter::default();
-        transfer.counters.push(written.clone());
+        transfer.answer_byte_counters.push(written.clone());
         let mut stream = CountedStream {
             io,
-            counters: &transfer.counters,
+            counters: &transfer.answer_byte_counters,
         };
 
         // A peer that stops reading must not keep the answer in memory.
         let write = self
-            .messages
+            .message_codec
             .write_response(protocol, &mut stream, response);
         MinSpeed::floor(SYNC_WRITE_TIMEOUT)
             .enforce(&written, write)
@@ -121,12 +124,12 @@ impl Codec for SyncCodec {
         let transfer = self.transfer.take().unwrap_or_default();
         let mut stream = CountedStream {
             io,
-            counters: &transfer.counters,
+            counters: &transfer.answer_byte_counters,
         };
 
-        let read = self.messages.read_response(protocol, &mut stream);
+        let read = self.message_codec.read_response(protocol, &mut stream);
         match transfer.abandoned.run_until_cancelled(read).await {
-            Some(Ok(response)) => Ok((response, Transfer::default())),
+            Some(Ok(response)) => Ok((response, SyncTransfer::default())),
             // Release 0.6 ends every stream after 12 s, also in the middle of an answer. Counting
             // that as garbage would ban honest peers behind a slow line.
             Some(Err(error)) if is_cut_off(&error) => Err(io::ErrorKind::TimedOut.into()),

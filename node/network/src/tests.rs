@@ -50,24 +50,24 @@ impl Node {
         let status: StatusSource = Arc::new(move |_| PeerStatus {
             chain,
             height: Height(*shown.lock()),
-            oldest: Height(1),
-            head: Hash([2; 32]),
+            oldest_height: Height(1),
+            head_hash: Hash([2; 32]),
             epoch: Epoch(0),
-            sealed: None,
-            unfit: false,
+            sealed_epoch: None,
+            is_unfit: false,
             version: "axolotl/test".to_owned(),
-            highest_vote_of_you: Some(Bytes::from_static(b"vote")),
-            seal_of_you: None,
+            receiver_highest_vote: Some(Bytes::from_static(b"vote")),
+            receiver_seal: None,
         });
         let mut metrics = Registry::default();
         let config = NetworkConfig {
             key: key(seed),
             chain,
-            listen: "127.0.0.1:0".parse().unwrap(),
-            advertise: Vec::new(),
+            listen_address: "127.0.0.1:0".parse().unwrap(),
+            advertised_addresses: Vec::new(),
             max_block_bytes: MAX_BLOCK_BYTES,
-            book,
-            agent: "axolotl/test".to_owned(),
+            peer_book_path: book,
+            agent_version: "axolotl/test".to_owned(),
         };
         let (network, mut incoming, task) =
             Network::start(config, status, &mut metrics).await.unwrap();
@@ -130,7 +130,7 @@ impl Node {
         }
     }
 
-    pub(super) async fn expect_consensus(&mut self) -> (PublicKey, Bytes, MessageToken) {
+    pub(super) async fn expect_consensus(&mut self) -> (PublicKey, Bytes, GossipMessageToken) {
         self.expect("consensus message", |event| match event {
             NetworkEvent::Consensus { from, bytes, token } => Some((from, bytes, token)),
             _ => None,
@@ -141,7 +141,8 @@ impl Node {
     /// These are connected, and gossip reaches them.
     pub(super) async fn expect_connected(&self, keys: &[PublicKey]) {
         let is_reached = |key: &PublicKey, peers: &[PeerInfo]| {
-            let reached = |peer: &PeerInfo| peer.key == *key && peer.connected && peer.subscribed;
+            let reached =
+                |peer: &PeerInfo| peer.key == *key && peer.is_connected && peer.is_subscribed;
             peers.iter().any(reached)
         };
         self.until("connections", |peers| {

@@ -57,31 +57,31 @@ pub type VotePosition = (Epoch, Height);
 
 /// Observations of one other validator.
 #[derive(Clone, Debug)]
-pub struct Seen {
+pub struct ValidatorObservation {
     /// The validator's key.
     pub key: PublicKey,
     /// Whether the validator is connected.
-    pub connected: bool,
+    pub is_connected: bool,
     /// Time since which the validator's votes are missing. Also `None` while its status shows that
     /// it cannot be expected to vote.
-    pub missing_since: Option<Instant>,
+    pub votes_missing_since: Option<Instant>,
     /// When the validator's last status arrived, and the highest vote of this node that the status
     /// reports. `None` if the validator is in another epoch, or has sent no status yet.
-    pub holds: Option<(Instant, Option<VotePosition>)>,
+    pub highest_own_vote_received: Option<(Instant, Option<VotePosition>)>,
 }
 
 /// Observations at one time.
 #[derive(Clone, Debug)]
-pub struct View {
+pub struct VoteObservations {
     /// The last vote of this node and when it was signed, if it votes.
-    pub signed: Option<(VotePosition, Instant)>,
+    pub last_own_vote: Option<(VotePosition, Instant)>,
     /// When the last vote of any validator arrived or was signed. `None` once there is a vote for
     /// an undecided height.
     pub quiet_since: Option<Instant>,
     /// The number of validators that make a quorum.
-    pub quorum: usize,
+    pub quorum_size: usize,
     /// The other validators of the epoch in force.
-    pub others: Vec<Seen>,
+    pub other_validators: Vec<ValidatorObservation>,
 }
 
 /// A repair step.
@@ -97,14 +97,14 @@ pub enum RepairStep {
 
 /// The state of the path to one validator.
 #[derive(Clone, Debug, Default)]
-struct Path {
+struct VotePath {
     connected_since: Option<Instant>,
     /// A vote of this node that the validator's status should show, and when it was signed.
     unconfirmed_vote: Option<(VotePosition, Instant)>,
     /// When a missing vote of the validator was last excused, because the chain was idle.
     last_excused_at: Option<Instant>,
     /// Time since which the path has been in trouble or not connected, across reconnections.
-    bad_since: Option<Instant>,
+    unhealthy_since: Option<Instant>,
     has_announced_subscriptions: bool,
     reconnection_count: u32,
 }
@@ -112,7 +112,7 @@ struct Path {
 /// The state of the paths to all other validators.
 #[derive(Debug)]
 pub struct VotePaths {
-    paths: BTreeMap<PublicKey, Path>,
+    paths: BTreeMap<PublicKey, VotePath>,
     restart_jitter: Duration,
     last_restart_at: Option<Instant>,
     /// Restarts since the healthy paths last made a quorum.
@@ -134,8 +134,9 @@ impl VotePaths {
 
     /// Evaluates the current observations, and returns the steps to perform. To be called about
     /// every half second.
-    pub fn step(&mut self, now: Instant, view: &View) -> Vec<RepairStep> {
-        let is_validator = |key: &PublicKey| view.others.iter().any(|seen| seen.key == *key);
+    pub fn step(&mut self, now: Instant, view: &VoteObservations) -> Vec<RepairStep> {
+        let is_validator =
+            |key: &PublicKey| view.other_validators.iter().any(|seen| seen.key == *key);
         self.paths.retain(|key, _| is_validator(key));
 
         let mut steps = Vec::new();
@@ -143,14 +144,15 @@ impl VotePaths {
         let mut is_any_connected = false;
         let mut is_any_in_trouble = false;
         let mut bad_durations = Vec::new();
-        for seen in &view.others {
+        for seen in &view.other_validators {
             let path = self.paths.entry(seen.key).or_default();
             let trouble_since = path.trouble_since(now, seen, view);
-            is_any_connected |= seen.connected;
+            is_any_connected |= seen.is_connected;
 
-            let is_bad = trouble_since.is_some() || !seen.connected;
-            path.bad_since = is_bad.then(|| path.bad_since.or(trouble_since).unwrap_or(now));
-            if let Some(bad_since) = path.bad_since {
+            let is_bad = trouble_since.is_some() || !seen.is_connected;
+            path.unhealthy_since =
+                is_bad.then(|| path.unhealthy_since.or(trouble_since).unwrap_or(now));
+            if let Some(bad_since) = path.unhealthy_since {
                 bad_durations.push(now.saturating_duration_since(bad_since));
             }
 
@@ -159,7 +161,7 @@ impl VotePaths {
                     is_any_in_trouble = true;
                     steps.extend(path.next_step(now, since, seen.key));
                 }
-                None if seen.connected => {
+                None if seen.is_connected => {
                     healthy_paths += 1;
                     path.has_announced_subscriptions = false;
                     path.reconnection_count = 0;
@@ -169,7 +171,7 @@ impl VotePaths {
         }
 
         // This node counts towards the quorum, too.
-        let has_quorum = healthy_paths + 1 >= view.quorum;
+        let has_quorum = healthy_paths + 1 >= view.quorum_size;
         if has_quorum {
             self.consecutive_restarts = 0;
             return steps;
@@ -177,7 +179,8 @@ impl VotePaths {
 
         // The quorum was lost when one more path went bad than it tolerates.
         bad_durations.sort_unstable_by(|a, b| b.cmp(a));
-        let tolerated_bad_paths = (view.others.len() + 1).saturating_sub(view.quorum);
+        let tolerated_bad_paths =
+            (view.other_validators.len() + 1).saturating_sub(view.quorum_size);
         let time_without_quorum = bad_durations
             .get(tolerated_bad_paths)
             .copied()
@@ -185,7 +188,7 @@ impl VotePaths {
 
         // If some validators are merely disconnected while the others work, a restart cannot help.
         let may_be_own_fault = is_any_in_trouble || !is_any_connected;
-        let is_voting = view.signed.is_some();
+        let is_voting = view.last_own_vote.is_some();
         let has_waited_enough = time_without_quorum >= RESTART_AFTER + self.restart_jitter;
         if may_be_own_fault && is_voting && has_waited_enough && self.may_restart(now) {
             self.last_restart_at = Some(now);
@@ -207,16 +210,18 @@ impl VotePaths {
     /// Returns whether only a newer status can show that a vote did not arrive. The caller must
     /// then request statuses: the status of a peer that receives nothing does not change, and so is
     /// not pushed.
-    pub fn needs_statuses(&self, now: Instant, view: &View) -> bool {
-        view.others
+    pub fn needs_statuses(&self, now: Instant, view: &VoteObservations) -> bool {
+        view.other_validators
             .iter()
-            .filter(|seen| seen.connected)
+            .filter(|seen| seen.is_connected)
             .any(|seen| {
                 let vote = self
                     .paths
                     .get(&seen.key)
                     .and_then(|path| path.unconfirmed_vote);
-                let (Some((_, signed_at)), Some((status_at, _))) = (vote, seen.holds) else {
+                let (Some((_, signed_at)), Some((status_at, _))) =
+                    (vote, seen.highest_own_vote_received)
+                else {
                     return false;
                 };
 
@@ -226,17 +231,22 @@ impl VotePaths {
     }
 }
 
-impl Path {
+impl VotePath {
     /// Returns since when the path has been in trouble, or `None` if it is healthy or not
     /// connected.
-    fn trouble_since(&mut self, now: Instant, seen: &Seen, view: &View) -> Option<Instant> {
-        if !seen.connected {
+    fn trouble_since(
+        &mut self,
+        now: Instant,
+        seen: &ValidatorObservation,
+        view: &VoteObservations,
+    ) -> Option<Instant> {
+        if !seen.is_connected {
             self.connected_since = None;
             return None;
         }
         let connected_since = *self.connected_since.get_or_insert(now);
 
-        let outbound = self.own_vote_missing_since(seen, view.signed);
+        let outbound = self.own_vote_missing_since(seen, view.last_own_vote);
         let inbound = self.peer_votes_missing_since(now, seen, view.quiet_since);
         let since = [outbound, inbound].into_iter().flatten().min()?;
 
@@ -249,10 +259,10 @@ impl Path {
     fn peer_votes_missing_since(
         &mut self,
         now: Instant,
-        seen: &Seen,
+        seen: &ValidatorObservation,
         quiet_since: Option<Instant>,
     ) -> Option<Instant> {
-        let missing_since = seen.missing_since?;
+        let missing_since = seen.votes_missing_since?;
 
         let idle_since = quiet_since.filter(|at| now.saturating_duration_since(*at) >= IDLE_AFTER);
         let is_excused = idle_since
@@ -272,10 +282,12 @@ impl Path {
     /// status.
     fn own_vote_missing_since(
         &mut self,
-        seen: &Seen,
+        seen: &ValidatorObservation,
         last_vote: Option<(VotePosition, Instant)>,
     ) -> Option<Instant> {
-        let (Some(last_vote), Some((status_at, highest_received))) = (last_vote, seen.holds) else {
+        let (Some(last_vote), Some((status_at, highest_received))) =
+            (last_vote, seen.highest_own_vote_received)
+        else {
             self.unconfirmed_vote = None;
             return None;
         };

@@ -20,8 +20,8 @@ use axum::{
 use serde::Deserialize;
 
 use super::{
-    Rpc,
-    export::{Outlet, start},
+    RpcServerState,
+    export::{ExportResponseWriter, start},
 };
 
 /// The interval between frames once the stream has caught up with the head.
@@ -38,18 +38,20 @@ pub(super) struct BlocksQuery {
 
 /// Starts a stream of blocks in response to `GET /blocks`.
 pub(super) async fn stream(
-    State(rpc): State<Arc<Rpc>>,
+    State(rpc): State<Arc<RpcServerState>>,
     Query(query): Query<BlocksQuery>,
     connection: Option<Extension<Connection>>,
     headers: HeaderMap,
 ) -> Response {
     let connection = connection.map(|Extension(connection)| connection);
-    let export = move |chain: &Chain, ticket: &SnapshotReadTicket, outlet: &Outlet| {
+    let export = move |chain: &Chain,
+                       ticket: &SnapshotReadTicket,
+                       outlet: &ExportResponseWriter| {
         let feed = BlockFeed::new(chain.clone(), Height(query.from)).with_results(query.receipts);
         send_frames(feed, DutyCycle::new(ticket.max_cpu_percent), outlet)
     };
 
-    let permits = &rpc.exports.block_streams;
+    let permits = &rpc.exports.block_stream_permits;
     start(&rpc, connection.as_ref(), &headers, permits, export).into_response()
 }
 
@@ -57,7 +59,7 @@ pub(super) async fn stream(
 fn send_frames(
     mut feed: BlockFeed,
     mut duty_cycle: DutyCycle,
-    outlet: &Outlet,
+    outlet: &ExportResponseWriter,
 ) -> Result<(), SnapshotFileError> {
     let deadline = Instant::now() + STREAM_TTL;
     while Instant::now() < deadline {

@@ -3,17 +3,17 @@
 use std::ops::Range;
 
 use alloy_primitives::{Address, B256, U64};
-use axolotl_chain::{AddressTransactions, Order};
+use axolotl_chain::{AddressTransactions, TransactionListOrder};
 use axolotl_common::Height;
 use axolotl_jsonrpc::reasons::NO_ADDRESS_INDEX;
 use serde::Deserialize;
 
 use super::{
-    Answer, Rpc,
+    Answer, RpcServerState,
     call::RpcCall,
     error::RpcError,
     eth::blocks::mined_at,
-    params::{AddressParam, Count, HashParam, Params},
+    params::{AddressParam, FeeHistoryBlockCount, HashParam, Params},
 };
 
 /// The number of transactions in a page if the call gives no limit.
@@ -23,17 +23,20 @@ const MAX_LIMIT: u64 = 100;
 
 /// Returns the requested page size, or the default. `index` is the position of the parameter that
 /// gave the size, for the error message.
-pub(super) fn page_size(size: Option<Count>, index: usize) -> Result<usize, RpcError> {
+pub(super) fn page_size(
+    size: Option<FeeHistoryBlockCount>,
+    index: usize,
+) -> Result<usize, RpcError> {
     page_size_up_to(size, index, MAX_LIMIT)
 }
 
 /// Works like [`page_size`], with `max_size` as the upper bound.
 pub(super) fn page_size_up_to(
-    size: Option<Count>,
+    size: Option<FeeHistoryBlockCount>,
     index: usize,
     max_size: u64,
 ) -> Result<usize, RpcError> {
-    let limit = size.map_or(DEFAULT_LIMIT, |Count(limit)| limit);
+    let limit = size.map_or(DEFAULT_LIMIT, |FeeHistoryBlockCount(limit)| limit);
     if !(1..=max_size).contains(&limit) {
         return Err(RpcError::invalid_params(format!(
             "invalid argument {index}: limit {limit}, expected 1 to {max_size}"
@@ -47,11 +50,11 @@ pub(super) fn page_size_up_to(
 ///
 /// # Errors
 /// When this node keeps no address index.
-pub(super) fn indexed(
-    rpc: &Rpc,
+pub(super) fn look_up_transactions(
+    rpc: &RpcServerState,
     address: &Address,
     positions: Range<(Height, usize)>,
-    order: Order,
+    order: TransactionListOrder,
     max_transactions: usize,
 ) -> Result<AddressTransactions, RpcError> {
     let found = rpc
@@ -71,17 +74,17 @@ pub(super) fn indexed(
 struct Page {
     /// The page holds only transactions that are older than this one.
     before: Option<HashParam>,
-    limit: Option<Count>,
+    limit: Option<FeeHistoryBlockCount>,
 }
 
 /// The parameters of `axolotl_getTransactionsByAddress`.
-pub(super) struct Request {
+pub(super) struct TransactionsByAddressRequest {
     address: Address,
     before_transaction: Option<B256>,
     limit: usize,
 }
 
-impl Request {
+impl TransactionsByAddressRequest {
     /// Parses the address and the requested page.
     pub(super) fn read(params: &Params<'_>) -> Result<Self, RpcError> {
         params.at_most(2)?;
@@ -106,11 +109,11 @@ impl Request {
             }
         };
         let positions = (Height(0), 0)..end;
-        let found = indexed(
+        let found = look_up_transactions(
             rpc,
             &self.address,
             positions,
-            Order::NewestFirst,
+            TransactionListOrder::NewestFirst,
             self.limit,
         )?;
 

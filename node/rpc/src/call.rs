@@ -5,15 +5,15 @@ use std::{ops::Deref, sync::Arc, time::Duration};
 pub(super) use axolotl_jsonrpc::deadline::CallDeadline;
 use axolotl_jsonrpc::subscriptions::Subscriber;
 use axolotl_ledger::TimeLimit;
-use axolotl_service::{panics, request_id::RequestId, rpc_access::Grant};
+use axolotl_service::{panics, request_id::RequestId, rpc_access::AccessGrant};
 use axolotl_shares::ClientPath;
 
 use super::{
-    Answer, Rpc,
-    answers::{AnswerBuffer, Reserved},
+    Answer, RpcServerState,
+    answers::{AnswerBudgetReservation, AnswerBuffer},
     error::RpcError,
     fair_semaphore::FairSemaphore,
-    trace_memory::GrowingMemory,
+    trace_memory::TraceMemoryBudget,
 };
 
 /// Who made a call.
@@ -24,42 +24,42 @@ pub(super) struct Caller {
     /// The connection's subscriptions; `None` if the connection cannot have any.
     pub(super) subscriber: Option<Subscriber>,
     /// The ID of the HTTP request, or of the request that opened the WebSocket.
-    pub(super) request: Option<RequestId>,
+    pub(super) request_id: Option<RequestId>,
     /// The rights of the caller's token.
-    pub(super) grant: Grant,
+    pub(super) grant: AccessGrant,
     /// Whether the request asks for short answers.
-    pub(super) is_minimal: bool,
+    pub(super) wants_short_answers: bool,
     /// Whether the [front](crate::front) makes the call. If so, the front has already checked the
     /// client's method.
-    pub(super) is_front: bool,
+    pub(super) is_from_front: bool,
 }
 
 /// The context of one JSON-RPC call, through which handlers reach the chain, txpool and limits.
 #[derive(Clone)]
 pub(super) struct RpcCall {
-    rpc: Arc<Rpc>,
+    rpc: Arc<RpcServerState>,
     pub(super) caller: Caller,
     /// The handler's deadline. It is checked between the blocks of a search, while an answer is
     /// written, and between expensive EVM instructions.
     pub(super) call_deadline: CallDeadline,
     /// The bytes of the response that earlier calls of the same batch have used. They count against
     /// this call's size limit, because a filter must not advance beyond what is sent.
-    pub(super) batch_bytes: usize,
+    pub(super) batch_bytes_used: usize,
     /// Whether the call is on a blocking thread already, and so runs its work at once.
     is_on_blocking_thread: bool,
 }
 
 impl Deref for RpcCall {
-    type Target = Rpc;
+    type Target = RpcServerState;
 
-    fn deref(&self) -> &Rpc {
+    fn deref(&self) -> &RpcServerState {
         &self.rpc
     }
 }
 
 impl TimeLimit for RpcCall {
     fn left(&self) -> Option<Duration> {
-        Some(self.call_deadline.left())
+        Some(self.call_deadline.remaining())
     }
 
     fn is_optional(&self) -> bool {
@@ -69,12 +69,16 @@ impl TimeLimit for RpcCall {
 
 impl RpcCall {
     /// Creates a call that must end by `call_deadline`.
-    pub(super) fn new(rpc: &Arc<Rpc>, caller: Caller, call_deadline: CallDeadline) -> Self {
+    pub(super) fn new(
+        rpc: &Arc<RpcServerState>,
+        caller: Caller,
+        call_deadline: CallDeadline,
+    ) -> Self {
         Self {
             rpc: Arc::clone(rpc),
             caller,
             call_deadline,
-            batch_bytes: 0,
+            batch_bytes_used: 0,
             is_on_blocking_thread: false,
         }
     }
@@ -107,14 +111,14 @@ impl RpcCall {
         let max_bytes = self
             .limits()
             .max_response_bytes
-            .saturating_sub(self.batch_bytes);
-        AnswerBuffer::result(&self.answers, max_bytes, self.call_deadline.clone())
+            .saturating_sub(self.batch_bytes_used);
+        AnswerBuffer::result(&self.answer_budget, max_bytes, self.call_deadline.clone())
     }
 
     /// Returns a growing share of the answers' memory budget, for a large result's working data.
-    pub(super) fn memory(&self) -> GrowingMemory {
-        GrowingMemory::new(
-            &self.answers,
+    pub(super) fn memory(&self) -> TraceMemoryBudget {
+        TraceMemoryBudget::new(
+            &self.answer_budget,
             self.limits().max_response_bytes,
             self.answer(),
         )
@@ -124,8 +128,8 @@ impl RpcCall {
     ///
     /// # Errors
     /// When the budget has too few bytes left.
-    pub(super) fn reserve(&self, bytes: usize) -> Result<Reserved, RpcError> {
-        self.answers.reserve(bytes)
+    pub(super) fn reserve(&self, bytes: usize) -> Result<AnswerBudgetReservation, RpcError> {
+        self.answer_budget.reserve(bytes)
     }
 
     /// Runs a read of blocks on a blocking thread.
@@ -134,7 +138,7 @@ impl RpcCall {
         T: Send + 'static,
         F: FnOnce(&Self) -> Result<T, RpcError> + Send + 'static,
     {
-        self.run(&self.reads, work).await
+        self.run(&self.read_permits, work).await
     }
 
     /// Runs a call of the EVM or a log search on a blocking thread.
@@ -143,7 +147,7 @@ impl RpcCall {
         T: Send + 'static,
         F: FnOnce(&Self) -> Result<T, RpcError> + Send + 'static,
     {
-        self.run_contained(&self.heavy, work).await
+        self.run_contained(&self.heavy_call_permits, work).await
     }
 
     /// Runs a trace on a blocking thread. Traces pause to leave the CPU to the chain, so they have
@@ -152,7 +156,7 @@ impl RpcCall {
     where
         F: FnOnce(&Self) -> Answer + Send + 'static,
     {
-        self.run_contained(&self.traces, work).await
+        self.run_contained(&self.trace_permits, work).await
     }
 
     /// Runs read-only work so that a panic fails only this call. Clients freely choose the code,
@@ -183,7 +187,7 @@ impl RpcCall {
             return work(self);
         }
 
-        let permit = permits.take(self.caller.client).await;
+        let permit = permits.acquire(self.caller.client).await;
         let call = self.clone();
         let span = tracing::Span::current();
 

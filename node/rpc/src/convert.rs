@@ -81,9 +81,9 @@ pub(super) fn pending(tx: &Tx) -> Transaction {
 }
 
 /// Transactions of the txpool, converted one at a time while they are serialized.
-pub(super) struct Pending<'a>(pub(super) &'a [Tx]);
+pub(super) struct PendingTransactionsJson<'a>(pub(super) &'a [Tx]);
 
-impl Serialize for Pending<'_> {
+impl Serialize for PendingTransactionsJson<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_seq(self.0.iter().map(pending))
     }
@@ -91,7 +91,7 @@ impl Serialize for Pending<'_> {
 
 /// The position of a transaction in the chain, which its receipt and each of its logs repeat.
 #[derive(Clone, Copy)]
-struct ChainPosition {
+struct TransactionChainPosition {
     block_hash: B256,
     block_number: u64,
     block_timestamp: u64,
@@ -99,7 +99,7 @@ struct ChainPosition {
     transaction_index: u64,
 }
 
-impl ChainPosition {
+impl TransactionChainPosition {
     fn new(header: &Header, block_hash: B256, index: usize, transaction_hash: B256) -> Self {
         Self {
             block_hash,
@@ -180,7 +180,7 @@ pub(super) fn receipt(
     receipt: &Receipt,
     first_log_index: u64,
 ) -> TransactionReceipt {
-    ChainPosition::new(block.header(), block.hash(), index, tx.hash()).receipt(
+    TransactionChainPosition::new(block.header(), block.hash(), index, tx.hash()).receipt(
         tx,
         receipt,
         first_log_index,
@@ -189,9 +189,9 @@ pub(super) fn receipt(
 
 /// All receipts of a block. They are converted one at a time while they are serialized, because a
 /// block may hold hundreds of thousands of logs.
-pub(super) struct Receipts<'a>(pub(super) &'a StoredBlock);
+pub(super) struct BlockReceiptsJson<'a>(pub(super) &'a StoredBlock);
 
-impl Serialize for Receipts<'_> {
+impl Serialize for BlockReceiptsJson<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let stored = self.0;
         let mut first_log_index = 0;
@@ -212,7 +212,8 @@ pub(super) fn one_receipt(
 ) -> Option<TransactionReceipt> {
     let tx = stored.block.transactions.get(index)?;
     let receipt = stored.receipts.get(index)?;
-    let position = ChainPosition::new(&stored.block.header, stored.hash, index, tx.hash());
+    let position =
+        TransactionChainPosition::new(&stored.block.header, stored.hash, index, tx.hash());
     Some(position.receipt(tx, receipt, first_log_index))
 }
 
@@ -225,13 +226,14 @@ pub(super) fn receipt_around<T>(
 ) -> Option<TransactionReceipt<T>> {
     let tx = stored.block.transactions.get(index)?;
     let receipt = stored.receipts.get(index)?;
-    let position = ChainPosition::new(&stored.block.header, stored.hash, index, tx.hash());
+    let position =
+        TransactionChainPosition::new(&stored.block.header, stored.hash, index, tx.hash());
     Some(position.wrap_receipt(tx, receipt, inner))
 }
 
 /// Converts one log of a block.
 pub(super) fn log(block: &BlockReader, position: LogPosition, log: &alloy_primitives::Log) -> Log {
-    ChainPosition::new(
+    TransactionChainPosition::new(
         block.header(),
         block.hash(),
         position.transaction_index,
@@ -251,14 +253,16 @@ pub(super) fn logs<'a>(
         .transactions
         .iter()
         .enumerate()
-        .map(|(index, tx)| ChainPosition::new(header, stored.hash, index, tx.hash()));
+        .map(|(index, tx)| TransactionChainPosition::new(header, stored.hash, index, tx.hash()));
 
     // Number the logs before filtering them, because a log's index counts all logs of the block.
     positions
         .zip(stored.receipts.iter())
-        .flat_map(|(position, receipt): (ChainPosition, &Receipt)| {
-            receipt.logs.iter().map(move |log| (position, log))
-        })
+        .flat_map(
+            |(position, receipt): (TransactionChainPosition, &Receipt)| {
+                receipt.logs.iter().map(move |log| (position, log))
+            },
+        )
         .zip(0_u64..)
         .filter(move |((_, log), _)| is_wanted(log))
         .map(|((position, log), log_index)| position.log(log_index, log.clone()))

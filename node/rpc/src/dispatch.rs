@@ -11,7 +11,7 @@
 //! `docs/json-rpc.md` describes every method, and a test compares it with this file.
 
 use alloy_primitives::{B256, U64, U256};
-use axolotl_chain::Order;
+use axolotl_chain::TransactionListOrder;
 use axolotl_common::Epoch;
 use axolotl_jsonrpc::{
     log_query::LogQuery,
@@ -27,16 +27,16 @@ use super::{
     error::RpcError,
     eth::{accounts, blocks, calls, config, fees, logs, pool, send, simulate},
     followers,
-    otterscan::{self, history::Search, origins},
+    otterscan::{self, history::AddressHistoryQuery, origins},
     own,
-    params::{AddressParam, BlockParam, Count, Data, HashParam, Params, Quantity},
+    params::{AddressParam, BlockParam, Data, FeeHistoryBlockCount, HashParam, Params, Quantity},
     receipt_proof, records,
 };
 
 /// Executes one call.
 pub(super) async fn call(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
     routing(method).ok_or_else(|| envelope::unknown_method(method))?;
-    let _memory = rpc.params.reserve(rpc.caller.client, params).await?;
+    let _memory = rpc.params_budget.reserve(rpc.caller.client, params).await?;
 
     if let Some(forwarder) = &rpc.forwarder
         && let Some(answer) = Box::pin(forwarder.relay(rpc, method, params)).await
@@ -108,7 +108,8 @@ async fn node_method(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer
         }
         "axolotl_getEpochRecords" => {
             params.at_most(1)?;
-            let Count(after) = params.optional(0)?.unwrap_or(Count(0));
+            let FeeHistoryBlockCount(after) =
+                params.optional(0)?.unwrap_or(FeeHistoryBlockCount(0));
             rpc.heavy(move |rpc| records::history(rpc, Epoch(after)))
                 .await
         }
@@ -128,18 +129,21 @@ async fn node_method(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer
                 .await
         }
         "axolotl_getTransactionsByAddress" => {
-            let request = by_address::Request::read(params)?;
+            let request = by_address::TransactionsByAddressRequest::read(params)?;
             rpc.read(move |rpc| request.answer(rpc)).await
         }
         "axolotl_poolTransactions" => {
             params.at_most(2)?;
-            let Count(offset) = params.optional(0)?.unwrap_or(Count(0));
+            let FeeHistoryBlockCount(offset) =
+                params.optional(0)?.unwrap_or(FeeHistoryBlockCount(0));
             let limit = by_address::page_size(params.optional(1)?, 1)?;
             rpc.read(move |rpc| pool::page(rpc, offset, limit)).await
         }
         "txpool_besuPendingTransactions" => {
             params.at_most(1)?;
-            let Count(limit) = params.optional(0)?.unwrap_or(Count(u64::MAX));
+            let FeeHistoryBlockCount(limit) = params
+                .optional(0)?
+                .unwrap_or(FeeHistoryBlockCount(u64::MAX));
             rpc.read(move |rpc| pool::list(rpc, limit)).await
         }
         "txpool_contentFrom" => {
@@ -169,7 +173,7 @@ async fn eth_method(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer 
         "eth_getCode" => accounts::code(rpc, params),
         "eth_getStorageAt" => accounts::storage(rpc, params),
         "eth_getStorageValues" => {
-            let slots = accounts::Slots::read(params)?;
+            let slots = accounts::StorageValuesRequest::read(params)?;
             rpc.read(move |rpc| slots.answer(rpc)).await
         }
         "eth_getProof" => {
@@ -178,29 +182,29 @@ async fn eth_method(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer 
         }
 
         "eth_feeHistory" => {
-            let history = fees::History::read(params)?;
+            let history = fees::FeeHistoryRequest::read(params)?;
             rpc.heavy(move |rpc| history.answer(rpc)).await
         }
 
         "eth_call" => {
-            let call = calls::Call::read(rpc, params, 4)?;
+            let call = calls::ParsedEthCall::read(rpc, params, 4)?;
             rpc.heavy(move |rpc| call.call(rpc)).await
         }
         "eth_estimateGas" => {
-            let call = calls::Call::read(rpc, params, 4)?;
+            let call = calls::ParsedEthCall::read(rpc, params, 4)?;
             rpc.heavy(move |rpc| call.estimate(rpc)).await
         }
         "eth_createAccessList" => {
-            let call = calls::Call::read(rpc, params, 3)?;
+            let call = calls::ParsedEthCall::read(rpc, params, 3)?;
             rpc.heavy(move |rpc| call.access_list(rpc)).await
         }
         "eth_fillTransaction" => {
-            let call = calls::Call::read(rpc, params, 1)?;
+            let call = calls::ParsedEthCall::read(rpc, params, 1)?;
             let pending_nonce = call.pending_nonce(rpc).await?;
             rpc.heavy(move |rpc| call.fill(rpc, pending_nonce)).await
         }
         "eth_simulateV1" => {
-            let request = simulate::Request::read(params)?;
+            let request = simulate::SimulateRequest::read(params)?;
             rpc.heavy(move |rpc| request.answer(rpc)).await
         }
 
@@ -315,18 +319,18 @@ async fn debug_or_trace_method(rpc: &RpcCall, method: &str, params: &Params<'_>)
         }
         "debug_getRawTransaction" => raw_transaction(rpc, params).await,
         "debug_accountRange" => {
-            let page = state::Accounts::read(params)?;
+            let page = state::AccountRangeRequest::read(params)?;
             rpc.heavy(move |rpc| page.answer(rpc)).await
         }
         "debug_storageRangeAt" => {
-            let page = state::Storage::read(params)?;
+            let page = state::StorageRangeRequest::read(params)?;
             rpc.heavy(move |rpc| page.answer(rpc)).await
         }
 
         "debug_traceTransaction" => {
             params.at_most(2)?;
             let HashParam(hash) = params.required(0)?;
-            let options = traces::Options::read(params, 1)?;
+            let options = traces::TraceOptions::read(params, 1)?;
             rpc.trace(move |rpc| traces::transaction(rpc, &hash, &options))
                 .await
         }
@@ -336,7 +340,7 @@ async fn debug_or_trace_method(rpc: &RpcCall, method: &str, params: &Params<'_>)
                 "debug_traceBlockByHash" => blocks::by_hash(params, 0)?,
                 _ => blocks::by_number(params, 0)?,
             };
-            let options = traces::Options::read(params, 1)?;
+            let options = traces::TraceOptions::read(params, 1)?;
             rpc.trace(move |rpc| traces::block(rpc, block, &options))
                 .await
         }
@@ -353,7 +357,7 @@ async fn debug_or_trace_method(rpc: &RpcCall, method: &str, params: &Params<'_>)
             rpc.trace(move |rpc| flat::block(rpc, block)).await
         }
         "trace_call" => {
-            let call = replay::AdHocCall::read(rpc, params)?;
+            let call = replay::TraceCallRequest::read(rpc, params)?;
             rpc.trace(move |rpc| call.answer(rpc)).await
         }
         "trace_replayBlockTransactions" => {
@@ -371,7 +375,7 @@ async fn debug_or_trace_method(rpc: &RpcCall, method: &str, params: &Params<'_>)
                 .await
         }
         "trace_filter" => {
-            let filter = flat::Filter::read(params)?;
+            let filter = flat::TraceFilterRequest::read(params)?;
             rpc.trace(move |rpc| filter.answer(rpc)).await
         }
         _ => parameterless_method(rpc, method, params).await,
@@ -396,24 +400,24 @@ async fn otterscan_method(rpc: &RpcCall, method: &str, params: &Params<'_>) -> A
                 .await
         }
         "ots_getBlockTransactions" => {
-            let page = otterscan::blocks::Page::read(params)?;
+            let page = otterscan::blocks::BlockTransactionsQuery::read(params)?;
             rpc.read(move |rpc| page.answer(rpc)).await
         }
         "ots_hasCode" => otterscan::has_code(rpc, params),
 
         "ots_searchTransactionsBefore" => {
-            let search = Search::read(params, Order::NewestFirst)?;
+            let search = AddressHistoryQuery::read(params, TransactionListOrder::NewestFirst)?;
             rpc.heavy(move |rpc| search.answer(rpc)).await
         }
         "ots_searchTransactionsAfter" => {
-            let search = Search::read(params, Order::OldestFirst)?;
+            let search = AddressHistoryQuery::read(params, TransactionListOrder::OldestFirst)?;
             rpc.heavy(move |rpc| search.answer(rpc)).await
         }
         "ots_getTransactionBySenderAndNonce" => {
             params.at_most(2)?;
             let AddressParam(sender) = params.required(0)?;
-            let Count(nonce) = params.required(1)?;
-            rpc.heavy(move |rpc| rpc.json(&origins::sent(rpc, sender, nonce)?))
+            let FeeHistoryBlockCount(nonce) = params.required(1)?;
+            rpc.heavy(move |rpc| rpc.json(&origins::transaction_by_nonce(rpc, sender, nonce)?))
                 .await
         }
         "ots_getContractCreator" => {
@@ -425,7 +429,7 @@ async fn otterscan_method(rpc: &RpcCall, method: &str, params: &Params<'_>) -> A
 
         "ots_traceTransaction" => {
             let hash = one_hash(params)?;
-            rpc.trace(move |rpc| otterscan::calls::all(rpc, &hash))
+            rpc.trace(move |rpc| otterscan::calls::trace_transaction(rpc, &hash))
                 .await
         }
         "ots_getInternalOperations" => {

@@ -31,7 +31,7 @@ use futures::{StreamExt, stream};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc};
 
-use super::Rpc;
+use super::RpcServerState;
 
 /// The largest chunk of the response.
 pub(super) const CHUNK_BYTES: usize = 128 << 10;
@@ -79,18 +79,18 @@ impl IntoResponse for ExportRefusal {
 
 /// The state that all exports of a node share: their permits, and the used tickets.
 #[derive(Debug)]
-pub(super) struct Exports {
-    pub(super) snapshots: Arc<Semaphore>,
-    pub(super) block_streams: Arc<Semaphore>,
+pub(super) struct ExportAdmission {
+    pub(super) snapshot_permits: Arc<Semaphore>,
+    pub(super) block_stream_permits: Arc<Semaphore>,
     /// The issue times of the newest tickets that were accepted.
     used_tickets_issued_ms: Mutex<BTreeSet<u64>>,
 }
 
-impl Exports {
+impl ExportAdmission {
     pub(super) fn new() -> Self {
         Self {
-            snapshots: Arc::new(Semaphore::new(1)),
-            block_streams: Arc::new(Semaphore::new(MAX_BLOCK_STREAMS)),
+            snapshot_permits: Arc::new(Semaphore::new(1)),
+            block_stream_permits: Arc::new(Semaphore::new(MAX_BLOCK_STREAMS)),
             used_tickets_issued_ms: Mutex::default(),
         }
     }
@@ -113,7 +113,7 @@ impl Exports {
 }
 
 /// Returns the ticket of a request, if it is valid, and uses it up.
-fn redeem(rpc: &Rpc, headers: &HeaderMap) -> Result<SnapshotReadTicket, ExportRefusal> {
+fn redeem(rpc: &RpcServerState, headers: &HeaderMap) -> Result<SnapshotReadTicket, ExportRefusal> {
     let node = &rpc.context.node;
     let ticket = headers
         .get(SNAPSHOT_TICKET_HEADER)
@@ -137,18 +137,22 @@ fn redeem(rpc: &Rpc, headers: &HeaderMap) -> Result<SnapshotReadTicket, ExportRe
 
 /// Redeems the ticket, takes one of `permits`, and returns the response that `export` writes.
 pub(super) fn start(
-    rpc: &Rpc,
+    rpc: &RpcServerState,
     connection: Option<&Connection>,
     headers: &HeaderMap,
     permits: &Arc<Semaphore>,
-    export: impl FnOnce(&Chain, &SnapshotReadTicket, &Outlet) -> Result<(), SnapshotFileError>
+    export: impl FnOnce(
+        &Chain,
+        &SnapshotReadTicket,
+        &ExportResponseWriter,
+    ) -> Result<(), SnapshotFileError>
     + Send
     + 'static,
 ) -> Result<Response, ExportRefusal> {
     let ticket = redeem(rpc, headers).inspect_err(|refusal| {
         let (_, reason) = refusal.status_and_code();
-        let requester = Requester::at(connection.map(Connection::address));
-        rpc.context.access.refusals.note(reason, requester);
+        let requester = Requester::from_address(connection.map(Connection::address));
+        rpc.context.access.refusals.record(reason, requester);
     })?;
 
     let chain = rpc.chain().clone();
@@ -161,7 +165,7 @@ pub(super) fn start(
 
     let (chunks, mut queued_chunks) = mpsc::channel(QUEUED_CHUNKS);
     let (response_guard, response_dropped) = sync_channel(0);
-    let outlet = Outlet {
+    let outlet = ExportResponseWriter {
         chunks,
         response_dropped,
     };
@@ -184,18 +188,18 @@ pub(super) fn start(
         let _guards = &guards;
         queued_chunks.poll_recv(context)
     });
-    let body = Body::from_stream(chunks.take_until(rpc.closing.clone().cancelled_owned()));
+    let body = Body::from_stream(chunks.take_until(rpc.shutdown.clone().cancelled_owned()));
     Ok(([(header::CONTENT_TYPE, "application/octet-stream")], body).into_response())
 }
 
 /// The exporting thread's end of a response.
-pub(super) struct Outlet {
+pub(super) struct ExportResponseWriter {
     chunks: mpsc::Sender<io::Result<Bytes>>,
     /// Disconnects when the response is dropped.
     response_dropped: Receiver<()>,
 }
 
-impl Outlet {
+impl ExportResponseWriter {
     /// Queues bytes for the connection; fails as soon as the reader is gone.
     pub(super) fn send(&self, bytes: &[u8]) -> io::Result<()> {
         bytes.chunks(CHUNK_BYTES).try_for_each(|chunk| {

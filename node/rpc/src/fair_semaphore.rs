@@ -79,7 +79,7 @@ impl FairSemaphore {
     }
 
     /// Waits for a permit.
-    pub(super) async fn take(self: &Arc<Self>, client: ClientPath) -> FairPermit {
+    pub(super) async fn acquire(self: &Arc<Self>, client: ClientPath) -> FairPermit {
         let receiver = {
             let mut state = self.0.lock();
             if state.free_permits > 0 {
@@ -164,7 +164,7 @@ mod tests {
         let places = Arc::clone(places);
         let address = |number: &u8| IpAddr::from([10, 0, 0, *number]);
         let client: ClientPath = hops.iter().map(address).collect();
-        let mut call: Call = Box::pin(async move { places.take(client).await });
+        let mut call: Call = Box::pin(async move { places.acquire(client).await });
         let place = place(&mut call);
         (call, place)
     }
@@ -197,19 +197,19 @@ mod tests {
     }
 
     #[test]
-    fn each_address_has_its_turn() {
+    fn waiting_client_addresses_get_permits_in_round_robin_order() {
         let order = order_of(&[&[1], &[1], &[1], &[2], &[3], &[2]]);
         assert_eq!(order, [2, 3, 1, 2, 1, 1]);
     }
 
     #[test]
-    fn forwarded_clients_take_turns_within_the_turn_of_their_sender() {
+    fn clients_behind_one_proxy_share_its_round_robin_turn() {
         let order = order_of(&[&[1], &[1, 7], &[1, 7], &[1, 8], &[2], &[2], &[2], &[2]]);
         assert_eq!(order, [2, 7, 2, 8, 2, 1, 2, 7]);
     }
 
     #[test]
-    fn a_client_that_is_gone_leaves_its_place_to_others() {
+    fn a_cancelled_waiter_passes_its_permit_to_the_next_client() {
         let places = FairSemaphore::new(1);
         let (_, held) = call(&places, 1);
         let (gone, _) = call(&places, 2);

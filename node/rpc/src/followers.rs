@@ -50,7 +50,7 @@ const TARGET_ANSWER_BYTES: usize = 2 << 20;
 const MAX_REQUEST_BYTES: usize = 8 << 10;
 
 /// The state that the requests of all followers share.
-pub(super) struct Followers {
+pub(super) struct FollowerServingState {
     head_wait_permits: Semaphore,
     bulk_permits: Arc<FairSemaphore>,
     /// The restart and forced records, and the number of the newest recovery when they were read.
@@ -58,7 +58,7 @@ pub(super) struct Followers {
     cached_timeline: Mutex<(Epoch, Arc<[SignedRecord]>)>,
 }
 
-impl Followers {
+impl FollowerServingState {
     pub(super) fn new(limits: &RpcLimits) -> Self {
         let max_waiting = MAX_WAITING_FOLLOWERS.min(limits.max_connections / 2);
         Self {
@@ -94,12 +94,12 @@ pub(super) async fn answer(rpc: &RpcCall, params: &Params<'_>) -> Answer {
         return rpc.read(move |rpc| reply(rpc, request)).await;
     }
 
-    let permit = rpc.followers.bulk_permits.take(rpc.caller.client).await;
+    let permit = rpc.followers.bulk_permits.acquire(rpc.caller.client).await;
     let started_at = Instant::now();
     let answer = rpc.read(move |rpc| reply(rpc, request)).await;
 
     // While the chain has work, slow down bulk requests by keeping the permit a little longer.
-    let is_chain_busy = rpc.context.txpool.stats().executable > 0;
+    let is_chain_busy = rpc.context.txpool.stats().executable_count > 0;
     if is_chain_busy {
         let pause = MAX_BUSY_PAUSE.min(started_at.elapsed() * BUSY_PAUSE_FACTOR);
         // Each of these tasks holds a permit, which bounds their number.
@@ -120,10 +120,10 @@ async fn await_head(rpc: &RpcCall, height: Height, epoch: Epoch) {
 
     let mut heads = rpc.chain().subscribe();
     let is_newer = |head: &Arc<Head>| head.height() > height || head.validators.epoch() > epoch;
-    let time_left = rpc.call_deadline.left();
+    let time_left = rpc.call_deadline.remaining();
     let max_wait = HEAD_TIMEOUT.min(time_left.saturating_sub(TIME_RESERVED_FOR_ANSWER));
     let newer_head = async { heads.wait_for(is_newer).await.is_ok() };
-    rpc.closing
+    rpc.shutdown
         .run_until_cancelled(timeout(max_wait, newer_head))
         .await;
 }
@@ -194,11 +194,11 @@ fn announcement(
     };
 
     Ok(Announcement {
-        genesis: chain.spec().chain.genesis_hash,
-        height: head.height(),
+        genesis_hash: chain.spec().chain.genesis_hash,
+        head_height: head.height(),
         epoch: head.validators.epoch(),
-        oldest: chain.oldest_block(),
-        timeline: timeline.take(MAX_TIMELINE_RECORDS).cloned().collect(),
+        oldest_height: chain.oldest_block(),
+        timeline_records: timeline.take(MAX_TIMELINE_RECORDS).cloned().collect(),
         blocks,
     })
 }
@@ -268,5 +268,8 @@ fn genesis_part(path: &Path, offset: u64) -> io::Result<Option<GenesisPart>> {
     file.seek(SeekFrom::Start(offset.min(length)))?;
     file.take(TARGET_ANSWER_BYTES as u64)
         .read_to_end(&mut bytes)?;
-    Ok(Some(GenesisPart { length, bytes }))
+    Ok(Some(GenesisPart {
+        total_bytes: length,
+        bytes,
+    }))
 }

@@ -13,7 +13,7 @@ use std::{
 
 use alloy_primitives::{Address, B256, Bytes, U64, keccak256};
 use alloy_rpc_types_eth::Transaction;
-use axolotl_jsonrpc::methods::{Routing, routing};
+use axolotl_jsonrpc::methods::{MethodRouting, routing};
 use axolotl_ledger::Tx;
 use axolotl_shares::ClientPath;
 use futures::future::BoxFuture;
@@ -23,7 +23,7 @@ use serde_json::{Value, json, value::RawValue};
 use tokio::sync::broadcast::Receiver;
 
 use self::pending::{PendingFeed, decoded};
-use super::{Answer, Rpc, RpcError, call::RpcCall, http::SEND, params::Params};
+use super::{Answer, RpcError, RpcServerState, call::RpcCall, http::SEND, params::Params};
 
 /// The size limit of an answer with a hash, a nonce or an error.
 const MAX_SMALL_ANSWER_BYTES: usize = 4 << 10;
@@ -36,16 +36,16 @@ const MAX_REMEMBERED_HASHES: usize = 32_768;
 
 /// Calls of one method for an upstream.
 #[derive(Clone, Debug)]
-pub struct Forwarded<'a> {
+pub struct ForwardedCalls<'a> {
     /// The method.
     pub method: &'a str,
     /// The parameters of each call.
-    pub params: Vec<Value>,
+    pub params_per_call: Vec<Value>,
     /// The client that made the calls. The upstream divides this follower's share of its txpool
     /// among the follower's clients.
     pub client: Option<ClientPath>,
     /// The size limit of the response, at most [`MAX_FORWARDED_BYTES`].
-    pub max_bytes: usize,
+    pub max_response_bytes: usize,
 }
 
 /// The upstream's answer to one call.
@@ -54,8 +54,10 @@ pub type Relayed = Result<Box<RawValue>, RpcError>;
 /// Where a follower forwards calls.
 pub trait Upstream: Send + Sync {
     /// Returns an answer for each call, or an error if no upstream gave them.
-    fn forward<'a>(&'a self, calls: Forwarded<'a>)
-    -> BoxFuture<'a, Result<Vec<Relayed>, RpcError>>;
+    fn forward<'a>(
+        &'a self,
+        calls: ForwardedCalls<'a>,
+    ) -> BoxFuture<'a, Result<Vec<Relayed>, RpcError>>;
 }
 
 /// Makes one call at the upstream, and parses its result.
@@ -65,11 +67,11 @@ async fn call_upstream<T: DeserializeOwned>(
     params: Value,
     max_bytes: usize,
 ) -> Result<T, RpcError> {
-    let calls = Forwarded {
+    let calls = ForwardedCalls {
         method,
-        params: vec![params],
+        params_per_call: vec![params],
         client: None,
-        max_bytes,
+        max_response_bytes: max_bytes,
     };
     let result = upstream
         .forward(calls)
@@ -130,11 +132,11 @@ impl Forwarder {
         rpc: &RpcCall,
         raws: Vec<Bytes>,
     ) -> Result<Vec<Result<B256, RpcError>>, RpcError> {
-        let calls = Forwarded {
+        let calls = ForwardedCalls {
             method: SEND,
-            params: raws.iter().map(|raw| json!([raw])).collect(),
-            client: rpc.caller.client.known(),
-            max_bytes: MAX_SMALL_ANSWER_BYTES * (raws.len() + 1),
+            params_per_call: raws.iter().map(|raw| json!([raw])).collect(),
+            client: rpc.caller.client.non_empty(),
+            max_response_bytes: MAX_SMALL_ANSWER_BYTES * (raws.len() + 1),
         };
         let verdicts = self.upstream.forward(calls).await?;
 
@@ -188,7 +190,7 @@ impl Forwarder {
         params: &Params<'_>,
     ) -> Option<Answer> {
         let max_bytes = match routing(method)? {
-            Routing::Pool | Routing::PoolOfAccount if method != "txpool_status" => {
+            MethodRouting::Pool | MethodRouting::PoolOfAccount if method != "txpool_status" => {
                 MAX_FORWARDED_BYTES
             }
             _ if matches!(
@@ -231,7 +233,7 @@ pub(super) async fn pending_nonce(
 }
 
 /// Subscribes to the transactions that enter the txpool (on a follower, the upstream's).
-pub(super) async fn new_transactions(rpc: &Rpc) -> Receiver<Tx> {
+pub(super) async fn new_transactions(rpc: &RpcServerState) -> Receiver<Tx> {
     match &rpc.forwarder {
         None => rpc.context.txpool.subscribe_new(),
         Some(forwarder) => forwarder.pending_feed.subscribe().await,

@@ -6,13 +6,13 @@
 //!                                      └────takes it───▶ Backend ──▶ http::process
 //! ```
 //!
-//! The server still owns the port, and admits clients. A [`Backend`] has no address, so nobody but
+//! The server still owns the port, and admits clients. A [`FrontBackend`] has no address, so nobody but
 //! the front can make calls through it, which skip the check of allowed methods.
 
 use std::sync::{Arc, Weak};
 
 use axolotl_common::head_mark::HeadMark;
-use axolotl_service::{http_server::Connections, rpc_access::Grant};
+use axolotl_service::{http_server::ConnectionTable, rpc_access::AccessGrant};
 use axolotl_shares::ClientPath;
 use axum::{
     body::Bytes,
@@ -22,7 +22,7 @@ use axum::{
 use futures::future::BoxFuture;
 
 use crate::{
-    Rpc, RpcError,
+    RpcError, RpcServerState,
     call::Caller,
     heads,
     http::{process, refuse, respond},
@@ -44,26 +44,26 @@ pub struct FrontRequest<'a> {
     /// The client's address, and the addresses for which it claims to forward.
     pub client: ClientPath,
     /// The rights of the client's token.
-    pub grant: &'a Grant,
+    pub grant: &'a AccessGrant,
     /// Executes the front's calls on behalf of this client: they wait in the client's queues, and
     /// name the client when they are forwarded to the upstream.
-    pub backend: Backend,
+    pub backend: FrontBackend,
 }
 
 /// The handle through which the front calls the node.
 #[derive(Clone)]
-pub struct Backend {
+pub struct FrontBackend {
     /// Weak, because the server owns the front. A cycle would keep the chain open at shutdown.
-    rpc: Weak<Rpc>,
+    rpc: Weak<RpcServerState>,
     caller: Caller,
 }
 
-impl Backend {
-    fn new(rpc: &Arc<Rpc>, client: &Caller) -> Self {
+impl FrontBackend {
+    fn new(rpc: &Arc<RpcServerState>, client: &Caller) -> Self {
         // The front looks things up with methods that its client may not be allowed to call.
         let caller = Caller {
-            grant: Grant::default(),
-            is_front: true,
+            grant: AccessGrant::default(),
+            is_from_front: true,
             ..client.clone()
         };
         Self {
@@ -86,11 +86,11 @@ impl Backend {
 
 /// Starts a front, given a backend for the front's own calls and the node's client connections.
 pub type StartFront =
-    Box<dyn FnOnce(Backend, Arc<Connections>) -> std::io::Result<Box<dyn Front>> + Send>;
+    Box<dyn FnOnce(FrontBackend, Arc<ConnectionTable>) -> std::io::Result<Box<dyn Front>> + Send>;
 
 /// Starts a front, and installs it ahead of the node's handlers.
-pub(super) fn install(rpc: &Arc<Rpc>, start: StartFront) -> std::io::Result<()> {
-    let backend = Backend::new(rpc, &Caller::default());
+pub(super) fn install(rpc: &Arc<RpcServerState>, start: StartFront) -> std::io::Result<()> {
+    let backend = FrontBackend::new(rpc, &Caller::default());
     let front = start(backend, Arc::clone(&rpc.connections))?;
     rpc.front.get_or_init(|| front);
     Ok(())
@@ -98,7 +98,7 @@ pub(super) fn install(rpc: &Arc<Rpc>, start: StartFront) -> std::io::Result<()> 
 
 /// Offers a body to the front, if the node has one. Returns the answer if the front takes it.
 pub(super) fn offer(
-    rpc: &Arc<Rpc>,
+    rpc: &Arc<RpcServerState>,
     caller: &Caller,
     headers: Option<&HeaderMap>,
     body: &Bytes,
@@ -108,6 +108,6 @@ pub(super) fn offer(
         headers,
         client: caller.client,
         grant: &caller.grant,
-        backend: Backend::new(rpc, caller),
+        backend: FrontBackend::new(rpc, caller),
     })
 }

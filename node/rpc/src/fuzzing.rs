@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::{
     by_address,
     debug::{flat, state, traces},
-    envelope::{Body, Call, parse},
+    envelope::{ParsedRpcCall, SingleOrBatch, parse},
     eth::{
         accounts, fees,
         request::{BlockOverrides, Description, overrides_at},
@@ -27,12 +27,12 @@ const MAX_BATCH: usize = 1_000;
 /// a request or is too large to decode.
 pub fn request(body: &[u8]) -> Option<Vec<u8>> {
     let calls = match parse(body, MAX_BATCH).ok()? {
-        Body::Single(call) => vec![call],
-        Body::Batch(calls) => calls,
+        SingleOrBatch::Single(call) => vec![call],
+        SingleOrBatch::Batch(calls) => calls,
     };
 
     for call in calls {
-        if let Ok((_, params)) = Call::read(call).content
+        if let Ok((_, params)) = ParsedRpcCall::read(call).method_and_params
             && let Ok(params) = Params::parse(params)
         {
             params.decoded_bytes().ok()?;
@@ -53,16 +53,16 @@ fn read_as_every_method(params: &Params<'_>) {
     let _ = overrides_at(params, 2);
     let _ = params.optional_object::<BlockOverrides>(3);
     let _ = accounts::ProofRequest::read(params);
-    let _ = accounts::Slots::read(params);
-    let _ = by_address::Request::read(params);
-    let _ = fees::History::read(params);
-    let _ = flat::Filter::read(params);
+    let _ = accounts::StorageValuesRequest::read(params);
+    let _ = by_address::TransactionsByAddressRequest::read(params);
+    let _ = fees::FeeHistoryRequest::read(params);
+    let _ = flat::TraceFilterRequest::read(params);
     let _ = LogQuery::read(params);
     let _ = subscriptions::is_valid(params);
-    let _ = simulate::Request::read(params);
-    let _ = state::Accounts::read(params);
-    let _ = state::Storage::read(params);
-    let _ = traces::Options::read(params, 2);
+    let _ = simulate::SimulateRequest::read(params);
+    let _ = state::AccountRangeRequest::read(params);
+    let _ = state::StorageRangeRequest::read(params);
+    let _ = traces::TraceOptions::read(params, 2);
 }
 
 /// Returns sample calls whose parameters have their optional members set. The calls succeed on a

@@ -20,7 +20,7 @@ pub(super) const MAX_JOBS: usize = 64;
 const GATHER_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Runs jobs of type `J`, with results of type `R`, in groups.
-pub(super) struct Groups<J, R> {
+pub(super) struct JobBatcher<J, R> {
     /// Returns a result for each job, in the order of the jobs.
     run_group: fn(Vec<J>) -> Vec<R>,
     job_permits: Arc<FairSemaphore>,
@@ -35,7 +35,7 @@ struct JobQueue<J, R> {
     spare_threads: usize,
 }
 
-impl<J: Send + 'static, R: Send + 'static> Groups<J, R> {
+impl<J: Send + 'static, R: Send + 'static> JobBatcher<J, R> {
     /// Creates a queue whose jobs are passed to `run_group`, on at most `max_threads` threads.
     pub(super) fn new(max_threads: usize, run_group: fn(Vec<J>) -> Vec<R>) -> Arc<Self> {
         Arc::new(Self {
@@ -62,7 +62,7 @@ impl<J: Send + 'static, R: Send + 'static> Groups<J, R> {
         let mut results = Vec::with_capacity(jobs.len());
         let mut jobs = jobs.into_iter();
         while jobs.len() > 0 {
-            let first_permit = self.job_permits.take(client).await;
+            let first_permit = self.job_permits.acquire(client).await;
             let mut permits = self.job_permits.take_free(jobs.len() - 1);
             permits.push(first_permit);
             results.extend(self.submit(&mut jobs, permits).await?);
@@ -154,7 +154,7 @@ mod tests {
 
     #[tokio::test]
     async fn jobs_that_arrive_while_the_thread_is_busy_form_one_bounded_group() {
-        let groups = Groups::new(1, work);
+        let groups = JobBatcher::new(1, work);
         let mut calls = JoinSet::new();
         let mut call = |number, gate| {
             let groups = Arc::clone(&groups);
@@ -197,7 +197,7 @@ mod tests {
     async fn the_jobs_of_one_caller_form_bounded_groups_in_their_order() {
         let count = MAX_JOBS + 3;
         let jobs = (0..count).map(|number| (number, None)).collect();
-        let results = Groups::new(4, work)
+        let results = JobBatcher::new(4, work)
             .run(ClientPath::default(), jobs)
             .await
             .unwrap();
@@ -208,7 +208,7 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn no_job_is_left_behind_by_a_thread_that_ends() {
-        let groups = Groups::new(2, work);
+        let groups = JobBatcher::new(2, work);
         let mut clients = JoinSet::new();
         for _ in 0..3 {
             let groups = Arc::clone(&groups);

@@ -16,14 +16,14 @@ use axum::{
 };
 use tokio::time::timeout;
 
-use super::{Rpc, error::RpcError, http::refuse};
+use super::{RpcServerState, error::RpcError, http::refuse};
 
 /// How long a request waits for the head that its client has seen. Nodes are usually only a few
 /// milliseconds apart.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Returns the mark that identifies `head`.
-pub(super) fn mark(rpc: &Rpc, head: &Head) -> HeadMark {
+pub(super) fn mark(rpc: &RpcServerState, head: &Head) -> HeadMark {
     let genesis = rpc.chain().spec().chain.genesis_hash;
     HeadMark::new(&genesis, head.validators.epoch(), head.height())
 }
@@ -33,7 +33,7 @@ pub(super) fn mark(rpc: &Rpc, head: &Head) -> HeadMark {
 ///
 /// The response reveals the head, so this middleware must run after the caller has been admitted.
 pub(super) async fn middleware(
-    State(rpc): State<Arc<Rpc>>,
+    State(rpc): State<Arc<RpcServerState>>,
     request: Request,
     next: Next,
 ) -> Response {
@@ -45,7 +45,7 @@ pub(super) async fn middleware(
 /// Runs `answer` once the chain has reached `seen`, or refuses the request if that takes too long.
 /// Either response carries the mark of the current head.
 pub(super) async fn at(
-    rpc: &Rpc,
+    rpc: &RpcServerState,
     seen: Option<HeadMark>,
     answer: impl Future<Output = Response>,
 ) -> Response {
@@ -70,7 +70,7 @@ pub(super) async fn at(
 }
 
 /// Waits for the chain to reach `seen`, and returns whether it did so in time.
-async fn wait_for_mark(rpc: &Rpc, seen: &HeadMark) -> bool {
+async fn wait_for_mark(rpc: &RpcServerState, seen: &HeadMark) -> bool {
     if mark(rpc, &rpc.chain().head()).reaches(seen) {
         return true;
     }
@@ -83,7 +83,7 @@ async fn wait_for_mark(rpc: &Rpc, seen: &HeadMark) -> bool {
 
     // Stop waiting at shutdown, which open requests would otherwise delay.
     let outcome = rpc
-        .closing
+        .shutdown
         .run_until_cancelled(timeout(CATCH_UP_TIMEOUT, reached))
         .await;
     matches!(outcome, Some(Ok(true)))

@@ -15,13 +15,13 @@ use axolotl_pages::explorer;
 use axolotl_service::{
     besu_probe::besu_probe,
     http_server::{
-        Body, Connection, HttpServer,
+        BudgetedBody, Connection, HttpServer,
         websocket::{is_requested, upgrade},
     },
     prefer::prefers_minimal,
     refusals::Requester,
     request_id::RequestId,
-    rpc_access::{Grant, Unauthorized, challenge},
+    rpc_access::{AccessGrant, Unauthorized, challenge},
     tls::ServerTls,
 };
 use axolotl_shares::{ClientPath, FORWARDED_FOR};
@@ -43,12 +43,12 @@ use tokio_util::sync::CancellationToken;
 use tower_http::cors::{AllowHeaders, AllowOrigin, CorsLayer};
 
 use super::{
-    Answer, Rpc, RpcContext,
+    Answer, RpcContext, RpcServerState,
     answers::AnswerBuffer,
     block_stream,
     call::{CallDeadline, Caller, RpcCall},
     dispatch,
-    envelope::{self, Body as Calls, Call},
+    envelope::{self, ParsedRpcCall, SingleOrBatch as Calls},
     error::RpcError,
     eth::send,
     front::{self, StartFront},
@@ -56,7 +56,7 @@ use super::{
     heads, merged,
     params::Params,
     response, snapshot, status_feed,
-    websocket::Socket,
+    websocket::RpcWebSocket,
 };
 
 /// Time for which a browser may cache the answer to a preflight.
@@ -66,12 +66,12 @@ const PREFLIGHT_MAX_AGE: Duration = Duration::from_secs(600);
 const GREETING: &str = "Axolotl JSON-RPC. Send calls by POST or WebSocket, for example\n\
     {\"jsonrpc\":\"2.0\",\"id\":1,\"method\":\"eth_blockNumber\",\"params\":[]}\n";
 
-fn routes(rpc: Arc<Rpc>) -> Router {
+fn routes(rpc: Arc<RpcServerState>) -> Router {
     let rpc_for_cors = Arc::clone(&rpc);
     let is_origin_allowed = move |origin: &HeaderValue, _: &Parts| {
         origin
             .to_str()
-            .is_ok_and(|origin| rpc_for_cors.context.origins.allow(origin))
+            .is_ok_and(|origin| rpc_for_cors.context.cors_origins.allow(origin))
     };
 
     // No `allow_credentials`: pages could then use a password that the browser has cached.
@@ -108,12 +108,12 @@ fn routes(rpc: Arc<Rpc>) -> Router {
 }
 
 /// Returns whether this node is a follower. Only followers have a front.
-fn is_follower(rpc: &Rpc) -> bool {
+fn is_follower(rpc: &RpcServerState) -> bool {
     rpc.front.get().is_some()
 }
 
 /// Returns the page for a person who has opened the address in a browser.
-fn greeting(rpc: &Rpc, headers: &HeaderMap) -> Response {
+fn greeting(rpc: &RpcServerState, headers: &HeaderMap) -> Response {
     if is_follower(rpc) {
         explorer::page_or(GREETING, headers)
     } else {
@@ -121,8 +121,8 @@ fn greeting(rpc: &Rpc, headers: &HeaderMap) -> Response {
     }
 }
 
-async fn readiness(State(rpc): State<Arc<Rpc>>) -> Response {
-    besu_probe(!rpc.closing.is_cancelled() && rpc.context.node.status().is_ready_for_transactions)
+async fn readiness(State(rpc): State<Arc<RpcServerState>>) -> Response {
+    besu_probe(!rpc.shutdown.is_cancelled() && rpc.context.node.status().is_ready_for_transactions)
 }
 
 /// Returns a future that serves JSON-RPC on `listener`, over TLS if there is a certificate. It runs
@@ -151,7 +151,7 @@ pub fn serve_behind(
     shutdown: CancellationToken,
 ) -> io::Result<Pin<Box<dyn Future<Output = ()> + Send>>> {
     let address = listener.local_addr()?;
-    let rpc = Rpc::new(context, shutdown.clone());
+    let rpc = RpcServerState::new(context, shutdown.clone());
     if let Some(start) = start_front {
         front::install(&rpc, start)?;
     }
@@ -159,7 +159,7 @@ pub fn serve_behind(
     let server = HttpServer {
         name: "JSON-RPC",
         connections: Arc::clone(&rpc.connections),
-        head_timeout: rpc.limits().header_timeout,
+        request_head_timeout: rpc.limits().header_timeout,
         write_timeout: rpc.limits().write_timeout,
     };
     tracing::info!(%address, tls = tls.is_some(), "JSON-RPC is listening");
@@ -179,9 +179,9 @@ pub fn serve_behind(
 }
 
 /// Returns the refusal for a web page whose origin is not allowed, or `None` for any other request.
-fn refuse_unlisted_origin(rpc: &Rpc, headers: &HeaderMap) -> Option<Response> {
+fn refuse_unlisted_origin(rpc: &RpcServerState, headers: &HeaderMap) -> Option<Response> {
     let origin = headers.get(header::ORIGIN)?.to_str().unwrap_or_default();
-    if rpc.context.origins.allow(origin) {
+    if rpc.context.cors_origins.allow(origin) {
         return None;
     }
 
@@ -191,8 +191,12 @@ fn refuse_unlisted_origin(rpc: &Rpc, headers: &HeaderMap) -> Option<Response> {
     Some(refuse(StatusCode::FORBIDDEN, error))
 }
 
-/// Gives a request its [`Grant`], or refuses it before anything of the chain is revealed.
-async fn admit(State(rpc): State<Arc<Rpc>>, mut request: Request, next: Next) -> Response {
+/// Gives a request its [`AccessGrant`], or refuses it before anything of the chain is revealed.
+async fn admit(
+    State(rpc): State<Arc<RpcServerState>>,
+    mut request: Request,
+    next: Next,
+) -> Response {
     let access = &rpc.context.access;
     let headers = request.headers();
     let address = request.extensions().get().map(Connection::address);
@@ -205,11 +209,18 @@ async fn admit(State(rpc): State<Arc<Rpc>>, mut request: Request, next: Next) ->
 
     if !is_visit && let Some(refusal) = refuse_unlisted_origin(&rpc, headers) {
         let reason = Unauthorized::OriginNotListed.code();
-        access.refusals.note(reason, Requester::at(address));
+        access
+            .refusals
+            .record(reason, Requester::from_address(address));
         return refusal;
     }
 
-    match access.admit_from(&rpc.context.origins, headers, address, SystemTime::now()) {
+    match access.admit_from(
+        &rpc.context.cors_origins,
+        headers,
+        address,
+        SystemTime::now(),
+    ) {
         Ok(grant) => {
             request.extensions_mut().insert(grant);
             next.run(request).await
@@ -231,8 +242,8 @@ fn client_of(connection: Option<&Connection>, headers: &HeaderMap) -> ClientPath
 
 /// Answers one GET: with a WebSocket, or with a text for people.
 async fn greet(
-    State(rpc): State<Arc<Rpc>>,
-    Extension(grant): Extension<Grant>,
+    State(rpc): State<Arc<RpcServerState>>,
+    Extension(grant): Extension<AccessGrant>,
     connection: Option<Extension<Connection>>,
     request: Request,
 ) -> Response {
@@ -252,11 +263,11 @@ async fn greet(
         client: client_of(Some(&connection), request.headers()),
         subscriber: None,
         grant,
-        request: request.extensions().get().cloned(),
-        is_minimal: false,
-        is_front: false,
+        request_id: request.extensions().get().cloned(),
+        wants_short_answers: false,
+        is_from_front: false,
     };
-    let socket = Socket { rpc, caller };
+    let socket = RpcWebSocket { rpc, caller };
     let socket_connection = connection.clone();
     upgrade(
         request,
@@ -273,8 +284,8 @@ async fn greet(
 
 /// Answers one POST.
 async fn handle(
-    State(rpc): State<Arc<Rpc>>,
-    Extension(grant): Extension<Grant>,
+    State(rpc): State<Arc<RpcServerState>>,
+    Extension(grant): Extension<AccessGrant>,
     connection: Option<Extension<Connection>>,
     request: Request,
 ) -> Response {
@@ -298,9 +309,9 @@ async fn handle(
     }
 
     let caller = Caller {
-        request: request_id,
-        is_minimal,
-        is_front: false,
+        request_id,
+        wants_short_answers: is_minimal,
+        is_from_front: false,
         client,
         subscriber: None,
         grant,
@@ -339,7 +350,7 @@ pub(super) fn respond(answer: Option<AnswerBuffer>) -> Response {
 
 /// Answers a batch of merged reads.
 async fn process_merged(
-    rpc: &Arc<Rpc>,
+    rpc: &Arc<RpcServerState>,
     caller: &Caller,
     body: axum::body::Bytes,
 ) -> Option<AnswerBuffer> {
@@ -355,7 +366,7 @@ async fn process_merged(
 }
 
 /// Reads a body, within its size limit, its timeout, and the memory budget for all bodies.
-async fn read_body(rpc: &Rpc, request: Request) -> Result<Body, Response> {
+async fn read_body(rpc: &RpcServerState, request: Request) -> Result<BudgetedBody, Response> {
     let limits = rpc.limits();
     let deadline = Instant::now() + limits.body_timeout;
     let mut body = request.into_body();
@@ -382,7 +393,11 @@ pub(super) fn refuse(status: StatusCode, error: RpcError) -> Response {
 }
 
 /// Answers a request body. Returns `None` if the body held only notifications.
-pub(super) async fn process(rpc: &Arc<Rpc>, caller: &Caller, body: &[u8]) -> Option<AnswerBuffer> {
+pub(super) async fn process(
+    rpc: &Arc<RpcServerState>,
+    caller: &Caller,
+    body: &[u8],
+) -> Option<AnswerBuffer> {
     match try_process(rpc, caller, body).await {
         Ok(reply) => reply,
         // The partial answer has been dropped, and the error is small enough to fit the budget.
@@ -395,18 +410,18 @@ pub(super) async fn process(rpc: &Arc<Rpc>, caller: &Caller, body: &[u8]) -> Opt
 /// # Errors
 /// When no call of the body can be executed, or not even the errors of its calls fit the budget.
 async fn try_process(
-    rpc: &Arc<Rpc>,
+    rpc: &Arc<RpcServerState>,
     caller: &Caller,
     body: &[u8],
 ) -> Result<Option<AnswerBuffer>, RpcError> {
     let limits = rpc.limits();
     let deadline = Instant::now() + limits.request_timeout;
-    let mut reply = AnswerBuffer::reply(&rpc.answers);
+    let mut reply = AnswerBuffer::reply(&rpc.answer_budget);
 
-    let calls = match envelope::parse(body, limits.max_batch)? {
+    let calls = match envelope::parse(body, limits.max_batch_calls)? {
         Calls::Single(call) => {
-            let call = Call::read(call);
-            let result = perform(rpc, caller, call.content, deadline, 0).await;
+            let call = ParsedRpcCall::read(call);
+            let result = perform(rpc, caller, call.method_and_params, deadline, 0).await;
             let Some(id) = call.id else {
                 return Ok(None);
             };
@@ -419,7 +434,7 @@ async fn try_process(
     };
 
     reply.push(b"[")?;
-    let calls: Vec<_> = calls.into_iter().map(Call::read).collect();
+    let calls: Vec<_> = calls.into_iter().map(ParsedRpcCall::read).collect();
     let mut calls = calls.into_iter().peekable();
     while let Some(call) = calls.next() {
         // Many calls finish without ever suspending. Yield between calls, so that a long batch does
@@ -442,7 +457,7 @@ async fn try_process(
             }
             perform_sends(rpc, caller, raws, deadline).await
         } else {
-            vec![perform(rpc, caller, call.content, deadline, reply.len()).await]
+            vec![perform(rpc, caller, call.method_and_params, deadline, reply.len()).await]
         };
 
         for (id, mut result) in ids.into_iter().zip(results) {
@@ -468,8 +483,8 @@ async fn try_process(
 }
 
 /// Returns a reply that consists of a single error.
-fn error_reply(rpc: &Rpc, id: &str, error: RpcError) -> Option<AnswerBuffer> {
-    let mut reply = AnswerBuffer::reply(&rpc.answers);
+fn error_reply(rpc: &RpcServerState, id: &str, error: RpcError) -> Option<AnswerBuffer> {
+    let mut reply = AnswerBuffer::reply(&rpc.answer_budget);
     let written = response::write(&mut reply, id, Err(error));
     written.is_ok().then_some(reply)
 }
@@ -487,7 +502,7 @@ const ABORT_SLACK: Duration = Duration::from_millis(500);
 
 /// Executes one call. `batch_bytes` is the size of the response that its batch has produced so far.
 async fn perform(
-    rpc: &Arc<Rpc>,
+    rpc: &Arc<RpcServerState>,
     caller: &Caller,
     content: Result<(Cow<'_, str>, Option<&RawValue>), RpcError>,
     deadline: Instant,
@@ -507,7 +522,7 @@ async fn perform(
     }
 
     let mut call = start_call(rpc, caller, deadline);
-    call.batch_bytes = batch_bytes;
+    call.batch_bytes_used = batch_bytes;
     // If the client disconnects, this future is dropped, and the guard then abandons the call.
     let _abandon_guard = call.call_deadline.abandon_on_drop();
     let result = with_deadline(&call, dispatch::call(&call, &method, &params)).await;
@@ -519,8 +534,12 @@ pub(super) const SEND: &str = "eth_sendRawTransaction";
 
 /// Returns the transaction that a call sends, if it can be admitted in one group with the
 /// transactions of the neighbouring calls in the batch.
-fn transaction_in(rpc: &Rpc, caller: &Caller, call: &Call<'_>) -> Option<Bytes> {
-    let (method, params) = call.content.as_ref().ok()?;
+fn transaction_in(
+    rpc: &RpcServerState,
+    caller: &Caller,
+    call: &ParsedRpcCall<'_>,
+) -> Option<Bytes> {
+    let (method, params) = call.method_and_params.as_ref().ok()?;
     if method != SEND || !rpc.allows(caller, SEND) {
         return None;
     }
@@ -529,7 +548,7 @@ fn transaction_in(rpc: &Rpc, caller: &Caller, call: &Call<'_>) -> Option<Bytes> 
 
 /// Executes several [`SEND`] calls as one group, and returns what [`perform`] would for each.
 async fn perform_sends(
-    rpc: &Arc<Rpc>,
+    rpc: &Arc<RpcServerState>,
     caller: &Caller,
     raws: Vec<Bytes>,
     deadline: Instant,
@@ -553,7 +572,7 @@ async fn perform_sends(
 }
 
 /// Returns the context of a call that starts now, as part of a request that must end by `deadline`.
-fn start_call(rpc: &Arc<Rpc>, caller: &Caller, deadline: Instant) -> RpcCall {
+fn start_call(rpc: &Arc<RpcServerState>, caller: &Caller, deadline: Instant) -> RpcCall {
     let deadline = deadline.min(Instant::now() + rpc.limits().call_timeout);
     RpcCall::new(rpc, caller.clone(), CallDeadline::at(deadline.into_std()))
 }
@@ -576,5 +595,5 @@ fn with_deadline<T>(
 fn finish_call(call: &RpcCall, method: &str, started_at: Instant, result: Answer) -> Answer {
     let metrics = &call.context.metrics;
     metrics.called(method, result.as_ref().err(), started_at.elapsed());
-    result.map_err(|error| error.of_request(call.caller.request.as_ref()))
+    result.map_err(|error| error.of_request(call.caller.request_id.as_ref()))
 }

@@ -78,7 +78,8 @@ use axolotl_common::{
 use axolotl_ledger::Tx;
 use axolotl_service::{
     http_server::{
-        BodyBudget, ConnectionLimits, Connections, share_of_open_files, websocket::SocketPlaces,
+        BodyBudget, ConnectionLimits, ConnectionTable, share_of_open_files,
+        websocket::WebSocketLimiter,
     },
     rpc_access::RpcAccess,
 };
@@ -91,18 +92,18 @@ use axolotl_jsonrpc::{
     answers, envelope, error,
     filters::Filters,
     params,
-    subscriptions::{MAX_LAG, Subscriptions},
-    websocket::{PING_INTERVAL, SocketConfig, SocketServer},
+    subscriptions::{MAX_LAG, SubscriptionFactory},
+    websocket::{PING_INTERVAL, SocketConfig, WebSocketServer},
 };
-pub use axolotl_service::origins::{Origins, ParseOriginsError};
+pub use axolotl_service::origins::{AllowedOrigins, ParseOriginsError};
 pub use error::{ErrorKind, RpcError};
-pub use forward::{Forwarded, MAX_FORWARDED_BYTES, Relayed, Upstream};
-pub use front::{Backend, Front, FrontRequest, StartFront};
+pub use forward::{ForwardedCalls, MAX_FORWARDED_BYTES, Relayed, Upstream};
+pub use front::{Front, FrontBackend, FrontRequest, StartFront};
 pub use http::{serve, serve_behind};
 pub use metrics::{ReadTimes, RpcMetrics};
 
 use answers::{AnswerBudget, AnswerBuffer};
-use eth::fees::TipCache;
+use eth::fees::SuggestedTipCache;
 use fair_semaphore::FairSemaphore;
 use params_budget::ParamsBudget;
 
@@ -124,25 +125,25 @@ pub struct RpcLimits {
     pub call_timeout: Duration,
     /// The time limit for a batch of merged reads, in which a gateway sends the cheap reads of
     /// several clients. The remaining calls are deferred: the gateway sends them again one by one.
-    pub merged_timeout: Duration,
+    pub merged_batch_timeout: Duration,
     /// The time limit for one call in a batch of merged reads. A slower call is deferred.
     pub merged_call_timeout: Duration,
     /// The size limit of one request body.
     pub max_body_bytes: usize,
     /// The total size of the bodies held at once. Further bodies are refused with status 503.
-    pub max_bodies_bytes: usize,
+    pub body_budget_bytes: usize,
     /// The most calls in one batch.
-    pub max_batch: usize,
+    pub max_batch_calls: usize,
     /// The size limit of the answer to one request: to one call, or to all calls of a batch.
     pub max_response_bytes: usize,
     /// The total size of the answers held at once, from their creation until clients have read
     /// them. The first kilobytes of each answer are not counted. Further answers are refused.
-    pub max_answers_bytes: usize,
+    pub answer_budget_bytes: usize,
     /// The most EVM calls and log searches that run at once; further ones wait. In addition, half
     /// as many traces may run, and half as many threads admit transactions.
     pub max_heavy_calls: usize,
     /// The most block reads and checks of long transactions that run at once; further ones wait.
-    pub max_reads: usize,
+    pub max_concurrent_reads: usize,
     /// The size limit of the output of one `eth_call`.
     pub max_call_output_bytes: usize,
     /// The gas limit of one `eth_call` or `eth_estimateGas`.
@@ -156,7 +157,7 @@ pub struct RpcLimits {
     pub max_websockets: usize,
     /// How many blocks a subscription may be behind the head before its connection is closed, and
     /// how far back a new subscription may start.
-    pub max_subscription_lag: u64,
+    pub max_subscription_lag_blocks: u64,
     /// The time between two pings. A client that sends nothing in that time is disconnected.
     pub ping_interval: Duration,
 }
@@ -172,19 +173,19 @@ impl Default for RpcLimits {
             write_timeout: Duration::from_secs(15),
             request_timeout: Duration::from_secs(30),
             call_timeout: Duration::from_secs(5),
-            merged_timeout: Duration::from_millis(5),
+            merged_batch_timeout: Duration::from_millis(5),
             merged_call_timeout: Duration::from_micros(2_500),
             max_body_bytes: 5 << 20,
-            max_bodies_bytes: 32 << 20,
-            max_batch: 1_000,
+            body_budget_bytes: 32 << 20,
+            max_batch_calls: 1_000,
             // A transaction that spends 16.7 M gas (EIP-7825) on empty logs has a 23 MB receipt.
             max_response_bytes: 32 << 20,
             // Room for one answer of the largest size and three of 4 MiB. Together with bodies,
             // txpool, state and what the allocator retains, a node stays far below the 512 MB of a
             // small container.
-            max_answers_bytes: 48 << 20,
+            answer_budget_bytes: 48 << 20,
             max_heavy_calls: cores.clamp(2, 8),
-            max_reads: (4 * cores).clamp(8, 32),
+            max_concurrent_reads: (4 * cores).clamp(8, 32),
             // This makes 4 MiB of JSON. A contract that gathers the results of other calls returns
             // a few hundred kilobytes.
             max_call_output_bytes: 2 << 20,
@@ -194,7 +195,7 @@ impl Default for RpcLimits {
             max_logs: usize::MAX,
             // The last quarter of the connections is left to HTTP.
             max_websockets: max_connections / 4 * 3,
-            max_subscription_lag: MAX_LAG,
+            max_subscription_lag_blocks: MAX_LAG,
             ping_interval: PING_INTERVAL,
         }
     }
@@ -278,7 +279,7 @@ pub struct RpcContext {
     /// Limits on the resources that clients use.
     pub limits: RpcLimits,
     /// Web pages that may call.
-    pub origins: Origins,
+    pub cors_origins: AllowedOrigins,
     /// Who may call, and which methods.
     pub access: RpcAccess,
     /// Metrics, which the caller registers.
@@ -297,92 +298,93 @@ impl std::fmt::Debug for RpcContext {
 type Answer = Result<AnswerBuffer, RpcError>;
 
 /// Everything the handlers share.
-struct Rpc {
+struct RpcServerState {
     context: RpcContext,
     filters: Filters<broadcast::Receiver<Tx>>,
-    tips: Mutex<TipCache>,
-    connections: Arc<Connections>,
+    tip_cache: Mutex<SuggestedTipCache>,
+    connections: Arc<ConnectionTable>,
     /// Permits for EVM calls and log searches.
-    heavy: Arc<FairSemaphore>,
+    heavy_call_permits: Arc<FairSemaphore>,
     /// Permits for traces.
-    traces: Arc<FairSemaphore>,
+    trace_permits: Arc<FairSemaphore>,
     merged_batch_permits: Arc<FairSemaphore>,
     /// Permits for block reads.
-    reads: Arc<FairSemaphore>,
+    read_permits: Arc<FairSemaphore>,
     admissions: Arc<eth::send::Admissions>,
     burst_permits: Arc<tokio::sync::Semaphore>,
-    unpaid_rule_gas: Mutex<eth::account_rules::UnpaidGas>,
+    unpaid_rule_gas: Mutex<eth::account_rules::UnpaidRuleGas>,
     body_budget: BodyBudget,
-    params: ParamsBudget,
+    params_budget: ParamsBudget,
     /// Budget for answers.
-    answers: Arc<AnswerBudget>,
-    subscriptions: Subscriptions,
-    websocket_server: SocketServer,
-    websocket_permits: Arc<SocketPlaces>,
-    exports: export::Exports,
-    followers: followers::Followers,
+    answer_budget: Arc<AnswerBudget>,
+    subscriptions: SubscriptionFactory,
+    websocket_server: WebSocketServer,
+    websocket_permits: Arc<WebSocketLimiter>,
+    exports: export::ExportAdmission,
+    followers: followers::FollowerServingState,
     /// Set on a follower.
     forwarder: Option<forward::Forwarder>,
     /// Set on a follower, before the first request.
     front: OnceLock<Box<dyn Front>>,
     /// Cancelled when the node shuts down.
-    closing: CancellationToken,
+    shutdown: CancellationToken,
 }
 
-impl Rpc {
+impl RpcServerState {
     fn new(context: RpcContext, closing: CancellationToken) -> Arc<Self> {
         let limits = &context.limits;
         let max_heavy_calls = limits.max_heavy_calls;
-        let max_reads = limits.max_reads;
+        let max_reads = limits.max_concurrent_reads;
 
-        let body_budget = BodyBudget::new(limits.max_bodies_bytes, 0);
-        let connections = Connections::new(ConnectionLimits::total(limits.max_connections));
-        let answers = AnswerBudget::new(limits.max_answers_bytes, Arc::clone(&connections));
+        let body_budget = BodyBudget::new(limits.body_budget_bytes, 0);
+        let connections = ConnectionTable::new(ConnectionLimits::total(limits.max_connections));
+        let answers = AnswerBudget::new(limits.answer_budget_bytes, Arc::clone(&connections));
         let merged_batch_permits = FairSemaphore::new(merged::max_concurrent_batches(limits));
 
-        let websocket_permits = SocketPlaces::new(limits.max_websockets);
-        let subscriptions = Subscriptions::new(Arc::clone(&answers), limits.max_subscription_lag);
-        let websocket_server = SocketServer::new(SocketConfig {
-            name: "node",
-            bodies: body_budget.clone(),
+        let websocket_permits = WebSocketLimiter::new(limits.max_websockets);
+        let subscriptions =
+            SubscriptionFactory::new(Arc::clone(&answers), limits.max_subscription_lag_blocks);
+        let websocket_server = WebSocketServer::new(SocketConfig {
+            server_name: "node",
+            body_budget: body_budget.clone(),
             max_body_bytes: limits.max_body_bytes,
             body_timeout: limits.body_timeout,
-            notifications: Arc::clone(&answers),
-            max_lag: limits.max_subscription_lag,
+            notification_budget: Arc::clone(&answers),
+            max_lag_blocks: limits.max_subscription_lag_blocks,
             ping_interval: limits.ping_interval,
-            closing: closing.clone(),
+            shutdown: closing.clone(),
         });
 
         let forwarder = |upstream| forward::Forwarder::new(upstream, context.txpool.clone());
         Arc::new(Self {
-            followers: followers::Followers::new(limits),
+            followers: followers::FollowerServingState::new(limits),
             forwarder: context.node.upstream().map(forwarder),
             front: OnceLock::new(),
             context,
             filters: Filters::default(),
-            tips: Mutex::default(),
+            tip_cache: Mutex::default(),
             connections,
-            heavy: FairSemaphore::new(max_heavy_calls),
-            traces: FairSemaphore::new(max_heavy_calls.div_ceil(2)),
+            heavy_call_permits: FairSemaphore::new(max_heavy_calls),
+            trace_permits: FairSemaphore::new(max_heavy_calls.div_ceil(2)),
             merged_batch_permits,
-            reads: FairSemaphore::new(max_reads),
-            admissions: groups::Groups::new(max_heavy_calls / 2, eth::send::admit),
+            read_permits: FairSemaphore::new(max_reads),
+            admissions: groups::JobBatcher::new(max_heavy_calls / 2, eth::send::admit),
             burst_permits: eth::send::burst_permits(),
             unpaid_rule_gas: Mutex::default(),
             body_budget,
-            params: ParamsBudget::new(),
-            answers,
+            params_budget: ParamsBudget::new(),
+            answer_budget: answers,
             subscriptions,
             websocket_server,
             websocket_permits,
-            exports: export::Exports::new(),
-            closing,
+            exports: export::ExportAdmission::new(),
+            shutdown: closing,
         })
     }
 
     /// Returns whether a caller may call a method now.
     fn allows(&self, caller: &call::Caller, method: &str) -> bool {
-        caller.is_front || self.context.access.allows(&caller.grant, method)
+        caller.is_from_front || self.context.access.allows(&caller.grant, method)
     }
 
     fn chain(&self) -> &Chain {

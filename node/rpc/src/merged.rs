@@ -14,7 +14,7 @@ use crate::{
     answers::AnswerBuffer,
     call::RpcCall,
     dispatch,
-    envelope::{self, Body, Call},
+    envelope::{self, ParsedRpcCall, SingleOrBatch},
     params::Params,
     response,
 };
@@ -39,16 +39,19 @@ pub(crate) fn is_plausible_batch(body: &[u8]) -> bool {
 /// Answers a batch. Blocks the thread.
 pub(crate) fn answer(batch: &RpcCall, body: &[u8], arrived_at: Instant) -> Answer {
     let limits = batch.limits();
-    let Body::Batch(calls) = envelope::parse(body, limits.max_batch.min(MAX_READS))? else {
+    let SingleOrBatch::Batch(calls) = envelope::parse(body, limits.max_batch_calls.min(MAX_READS))?
+    else {
         return Err(RpcError::invalid_request("invalid request".into()));
     };
 
-    let batch = batch.nested(limits.merged_timeout);
-    let mut reply = AnswerBuffer::reply(&batch.answers);
+    let batch = batch.nested(limits.merged_batch_timeout);
+    let mut reply = AnswerBuffer::reply(&batch.answer_budget);
     for (index, call) in calls.into_iter().enumerate() {
         reply.push(if index == 0 { b"[" } else { b"," })?;
-        let has_room = reply.len() < FULL_REPLY_BYTES && !batch.call_deadline.is_over();
-        if has_room && let Some((id, result)) = attempt(&batch, Call::read(call), arrived_at) {
+        let has_room = reply.len() < FULL_REPLY_BYTES && !batch.call_deadline.is_expired();
+        if has_room
+            && let Some((id, result)) = attempt(&batch, ParsedRpcCall::read(call), arrived_at)
+        {
             response::write(&mut reply, id, result)?;
         } else {
             reply.push(DEFERRED)?;
@@ -60,9 +63,13 @@ pub(crate) fn answer(batch: &RpcCall, body: &[u8], arrived_at: Instant) -> Answe
 
 /// Executes a call, and returns its ID and result, or `None` to defer it. A deferred call is not
 /// counted until the gateway sends it again.
-fn attempt<'a>(batch: &RpcCall, call: Call<'a>, arrived_at: Instant) -> Option<(&'a str, Answer)> {
+fn attempt<'a>(
+    batch: &RpcCall,
+    call: ParsedRpcCall<'a>,
+    arrived_at: Instant,
+) -> Option<(&'a str, Answer)> {
     let id = call.id?;
-    let (method, params) = call.content.ok()?;
+    let (method, params) = call.method_and_params.ok()?;
     let context = &batch.context;
     let grant = &batch.caller.grant;
     if !is_cheap(&method) || !context.access.allows(grant, &method) {

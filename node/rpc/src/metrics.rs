@@ -4,7 +4,7 @@ mod reads;
 
 use std::time::Duration;
 
-use axolotl_metrics::{CALL_BUCKETS, Catalog, spans::Spans};
+use axolotl_metrics::{CALL_BUCKETS, MetricCatalog, spans::SpanCollector};
 use prometheus_client::{
     encoding::EncodeLabelSet,
     metrics::{counter::Counter, family::Family, histogram::Histogram},
@@ -32,10 +32,10 @@ struct ErrorLabels {
 /// Counters and histograms of the calls; clones share them.
 #[derive(Clone, Debug)]
 pub struct RpcMetrics {
-    durations: Family<MethodLabel, Histogram, fn() -> Histogram>,
+    call_durations: Family<MethodLabel, Histogram, fn() -> Histogram>,
     errors: Family<ErrorLabels, Counter>,
-    reads: ReadTimes,
-    spans: Spans,
+    read_times: ReadTimes,
+    transaction_spans: SpanCollector,
 }
 
 fn duration_histogram() -> Histogram {
@@ -45,42 +45,45 @@ fn duration_histogram() -> Histogram {
 impl Default for RpcMetrics {
     fn default() -> Self {
         Self {
-            durations: Family::new_with_constructor(duration_histogram),
+            call_durations: Family::new_with_constructor(duration_histogram),
             errors: Family::default(),
-            reads: ReadTimes::default(),
-            spans: Spans::default(),
+            read_times: ReadTimes::default(),
+            transaction_spans: SpanCollector::default(),
         }
     }
 }
 
 impl RpcMetrics {
     /// Makes the calls that submit transactions record themselves in `spans`.
-    pub fn traced_by(self, spans: Spans) -> Self {
-        Self { spans, ..self }
+    pub fn traced_by(self, spans: SpanCollector) -> Self {
+        Self {
+            transaction_spans: spans,
+            ..self
+        }
     }
 
     /// Returns the reads since the last report.
     pub fn reads(&self) -> &ReadTimes {
-        &self.reads
+        &self.read_times
     }
 
     /// Returns the spans of transactions.
-    pub(super) fn spans(&self) -> &Spans {
-        &self.spans
+    pub(super) fn spans(&self) -> &SpanCollector {
+        &self.transaction_spans
     }
 
     /// Counts a call that was executed, or named a method that does not exist.
     pub(super) fn called(&self, method: &str, error: Option<&RpcError>, took: Duration) {
         let is_known = error.is_none_or(|error| error.kind != ErrorKind::MethodNotFound);
         if is_known {
-            self.reads.add(method, took);
+            self.read_times.add(method, took);
         }
 
         let method = if is_known { method } else { UNKNOWN };
         let label = MethodLabel {
             method: method.to_owned(),
         };
-        let histogram = self.durations.get_or_create(&label);
+        let histogram = self.call_durations.get_or_create(&label);
         histogram.observe(took.as_secs_f64());
 
         if let Some(error) = error {
@@ -102,12 +105,12 @@ impl RpcMetrics {
     }
 
     /// Declares and registers the metrics.
-    pub fn declare(&self, catalog: &mut Catalog<'_>) {
+    pub fn declare(&self, catalog: &mut MetricCatalog<'_>) {
         catalog.histogram(
             "axolotl_rpc_call_seconds",
             &["method"],
             "Duration of JSON-RPC calls, including queueing; `unknown` for methods that do not exist",
-            self.durations.clone(),
+            self.call_durations.clone(),
         );
         catalog.counter(
             "axolotl_rpc_errors_total",

@@ -13,7 +13,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{
-    Answer, Rpc, RpcError,
+    Answer, RpcError, RpcServerState,
     call::RpcCall,
     params::{BlockParam, Data, Params},
 };
@@ -51,7 +51,7 @@ pub(super) fn syncing(rpc: &RpcCall) -> Answer {
 
 /// Returns the sync progress if the node is behind. A node that is cut off counts as behind too, or
 /// its clients would mistake old balances for current ones.
-pub(super) fn sync_progress(rpc: &Rpc) -> Option<Value> {
+pub(super) fn sync_progress(rpc: &RpcServerState) -> Option<Value> {
     let node = &rpc.context.node;
     if node.is_current() {
         return None;
@@ -65,7 +65,7 @@ pub(super) fn sync_progress(rpc: &Rpc) -> Option<Value> {
 /// `axolotl_status`: the node's own view of itself, as on its HTTP port.
 pub(super) fn status(rpc: &RpcCall) -> Answer {
     let status = rpc.context.node.status();
-    if !rpc.caller.is_minimal {
+    if !rpc.caller.wants_short_answers {
         return rpc.json(&status);
     }
     rpc.json(&minimal_status(&status))

@@ -7,15 +7,17 @@ use axolotl_jsonrpc::reasons::BLOCK_NOT_HELD;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{Answer, call::RpcCall, error::RpcError, params::Count, state::unreadable};
+use super::{
+    Answer, call::RpcCall, error::RpcError, params::FeeHistoryBlockCount, state::block_read_error,
+};
 
 /// A [`ProofQuery`] whose heights may also be hexadecimal quantities.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(super) struct Options {
-    trusted_block: Option<Count>,
-    after: Option<Count>,
-    below: Option<Count>,
+    trusted_block: Option<FeeHistoryBlockCount>,
+    after: Option<FeeHistoryBlockCount>,
+    below: Option<FeeHistoryBlockCount>,
 }
 
 /// Returns one page of the proof, or `null` until the transaction is final.
@@ -25,7 +27,7 @@ pub(super) fn page(rpc: &RpcCall, hash: &B256, options: Options) -> Answer {
     };
 
     let [trusted_block, after, below] = [options.trusted_block, options.after, options.below]
-        .map(|given| given.map(|Count(height)| Height(height)));
+        .map(|given| given.map(|FeeHistoryBlockCount(height)| Height(height)));
     let origin = rpc.origin_height();
     let head = rpc.head_height();
     if let Some(trusted) = trusted_block.filter(|trusted| !(origin..=head).contains(&trusted.0)) {
@@ -45,7 +47,7 @@ pub(super) fn page(rpc: &RpcCall, hash: &B256, options: Options) -> Answer {
         Err(why @ (ReceiptUnprovable::NotHeld(_) | ReceiptUnprovable::NoGenesis)) => {
             Err(RpcError::server(why.to_string()).because(BLOCK_NOT_HELD))
         }
-        Err(ReceiptUnprovable::Storage(error)) => Err(unreadable(error)),
+        Err(ReceiptUnprovable::Storage(error)) => Err(block_read_error(error)),
         Err(ReceiptUnprovable::Block(error)) => Err(RpcError::internal(error)),
     }
 }

@@ -37,14 +37,14 @@ pub(crate) fn failure(error: &RpcError) -> String {
 
 #[cfg(test)]
 mod tests {
-    use axolotl_service::http_server::{ConnectionLimits, Connections};
+    use axolotl_service::http_server::{ConnectionLimits, ConnectionTable};
 
     use super::*;
     use crate::{answers::AnswerBudget, envelope::unknown_method};
 
     #[test]
     fn answers_are_json() {
-        let connections = Connections::new(ConnectionLimits::total(1));
+        let connections = ConnectionTable::new(ConnectionLimits::total(1));
         let budget = AnswerBudget::new(1 << 20, connections);
         let write = |id: &str, result| {
             let mut reply = AnswerBuffer::reply(&budget);

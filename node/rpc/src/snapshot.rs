@@ -20,8 +20,8 @@ use axum::{
 };
 
 use super::{
-    Rpc,
-    export::{CHUNK_BYTES, Outlet, start},
+    RpcServerState,
+    export::{CHUNK_BYTES, ExportResponseWriter, start},
 };
 
 /// How long an export waits for a checkpoint of the head, before it exports the previous checkpoint
@@ -32,12 +32,12 @@ const CHECKPOINT_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Answers one request.
 pub(super) async fn stream(
-    State(rpc): State<Arc<Rpc>>,
+    State(rpc): State<Arc<RpcServerState>>,
     connection: Option<Extension<Connection>>,
     headers: HeaderMap,
 ) -> Response {
     let connection = connection.map(|Extension(connection)| connection);
-    let permits = &rpc.exports.snapshots;
+    let permits = &rpc.exports.snapshot_permits;
     start(&rpc, connection.as_ref(), &headers, permits, export).into_response()
 }
 
@@ -46,7 +46,7 @@ pub(super) async fn stream(
 fn export(
     chain: &Chain,
     ticket: &SnapshotReadTicket,
-    outlet: &Outlet,
+    outlet: &ExportResponseWriter,
 ) -> Result<(), SnapshotFileError> {
     let head = chain.head().height();
     let deadline = Instant::now() + CHECKPOINT_TIMEOUT;
@@ -58,7 +58,10 @@ fn export(
 
     let cycle = DutyCycle::new(ticket.max_cpu_percent);
     let contents = chain.snapshots().stream(
-        &mut ThrottledWriter { outlet, cycle },
+        &mut ThrottledWriter {
+            response_writer: outlet,
+            duty_cycle: cycle,
+        },
         ticket.includes_old_blocks,
     )?;
     tracing::info!(height = %contents.height, "served a backup");
@@ -67,16 +70,16 @@ fn export(
 
 /// A writer that pauses between writes, to keep the export within its share of the CPU.
 struct ThrottledWriter<'a> {
-    outlet: &'a Outlet,
-    cycle: DutyCycle,
+    response_writer: &'a ExportResponseWriter,
+    duty_cycle: DutyCycle,
 }
 
 impl Write for ThrottledWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let length = bytes.len().min(CHUNK_BYTES);
-        self.cycle.rest(|pause| {
-            self.outlet.pause(pause)?;
-            self.outlet.send(&bytes[..length])
+        self.duty_cycle.rest(|pause| {
+            self.response_writer.pause(pause)?;
+            self.response_writer.send(&bytes[..length])
         })?;
         Ok(length)
     }

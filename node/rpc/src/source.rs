@@ -72,7 +72,7 @@ impl BlockSource for RpcCall {
         }
 
         if full {
-            self.read(move |rpc| rpc.json(&convert::Pending(&new_txs)))
+            self.read(move |rpc| rpc.json(&convert::PendingTransactionsJson(&new_txs)))
                 .await
         } else {
             let hashes: Vec<B256> = new_txs.iter().map(|tx| tx.hash()).collect();

@@ -11,14 +11,14 @@ use axolotl_common::{CommitCertificate, Height};
 use axolotl_jsonrpc::reasons::{BLOCK_NOT_HELD, STATE_NOT_HELD};
 use axolotl_ledger::{Account, FlatState, StateError, state::account_key};
 
-use super::{Rpc, error::RpcError, params::BlockParam};
+use super::{RpcServerState, error::RpcError, params::BlockParam};
 
 /// geth's message for a lookup while its transaction index is incomplete. On this message, web3.py
 /// keeps waiting for a receipt.
 const INDEXING_MESSAGE: &str = "transaction indexing is in progress";
 
 /// The state after one block.
-pub(super) struct View {
+pub(super) struct BlockStateView {
     /// Height of the block.
     pub(super) height: u64,
     /// The block's header, possibly with a client's overrides.
@@ -38,7 +38,7 @@ pub(super) fn account_in(
 }
 
 /// Returns the error for a block that could not be read.
-pub(super) fn unreadable(error: StorageError) -> RpcError {
+pub(super) fn block_read_error(error: StorageError) -> RpcError {
     match error {
         StorageError::Damaged { height, .. } => RpcError::server(format!(
             "block {height} is damaged on this node and is being fetched from its peers: try again in a few \
@@ -48,7 +48,7 @@ pub(super) fn unreadable(error: StorageError) -> RpcError {
     }
 }
 
-impl Rpc {
+impl RpcServerState {
     /// Returns the height of the head. Nothing above it is visible.
     pub(super) fn head_height(&self) -> u64 {
         self.chain().head().header.number
@@ -139,7 +139,7 @@ impl Rpc {
         }
         self.check_origin(height)?;
 
-        let block = read(self.chain(), Height(height)).map_err(unreadable)?;
+        let block = read(self.chain(), Height(height)).map_err(block_read_error)?;
         if block.is_none() && height < self.chain().oldest_block().0 {
             return Err(self.not_held(height));
         }
@@ -211,7 +211,7 @@ impl Rpc {
             .chain()
             .indexes()
             .transaction(hash)
-            .map_err(unreadable)?
+            .map_err(block_read_error)?
         {
             TransactionLookup::Found(block, index) => {
                 let is_visible = block.header().number <= self.head_height();
@@ -273,7 +273,7 @@ impl Rpc {
         let state = self.chain().state(Height(height));
         state.map_err(|why| {
             if is_block_held {
-                no_state(why)
+                state_unavailable_error(why)
             } else {
                 self.not_held(height)
             }
@@ -281,7 +281,7 @@ impl Rpc {
     }
 
     /// Returns the header and state of a block, which must exist and be recent.
-    pub(super) fn view(&self, block: BlockParam) -> Result<View, RpcError> {
+    pub(super) fn view(&self, block: BlockParam) -> Result<BlockStateView, RpcError> {
         let head = self.chain().head();
         let height = self.height(block)?.ok_or_else(|| unknown_block(block))?;
 
@@ -293,8 +293,11 @@ impl Rpc {
             stored.block.header.clone()
         };
 
-        let state = self.chain().state(Height(height)).map_err(no_state)?;
-        Ok(View {
+        let state = self
+            .chain()
+            .state(Height(height))
+            .map_err(state_unavailable_error)?;
+        Ok(BlockStateView {
             height,
             header,
             state,
@@ -303,16 +306,16 @@ impl Rpc {
 
     /// Returns the error for a failed state read. The failure is not an internal error if the state
     /// was pruned while the call was reading it.
-    pub(super) fn state_failed(&self, view: &View, cause: StateError) -> RpcError {
+    pub(super) fn state_failed(&self, view: &BlockStateView, cause: StateError) -> RpcError {
         match self.chain().state(Height(view.height)) {
-            Err(why) => no_state(why),
+            Err(why) => state_unavailable_error(why),
             Ok(_) => RpcError::internal(cause),
         }
     }
 }
 
 /// Returns the error for a state that is not kept any more.
-pub(super) fn no_state(why: StateUnavailable) -> RpcError {
+pub(super) fn state_unavailable_error(why: StateUnavailable) -> RpcError {
     RpcError::server(format!("historical state not available: {why}")).because(STATE_NOT_HELD)
 }
 

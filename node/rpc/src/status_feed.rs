@@ -5,7 +5,7 @@
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
-use axolotl_service::rpc_access::Grant;
+use axolotl_service::rpc_access::AccessGrant;
 use axum::{
     body::Body,
     http::{HeaderMap, header},
@@ -16,8 +16,8 @@ use serde_json::Value;
 use tokio::time::sleep;
 
 use super::{
-    Rpc,
-    envelope::{self, Body as Calls, Call},
+    RpcServerState,
+    envelope::{self, ParsedRpcCall, SingleOrBatch as Calls},
     own,
 };
 
@@ -37,11 +37,15 @@ pub(super) fn is_accepted(headers: &HeaderMap) -> bool {
 }
 
 /// Returns the stream, if the body is a single status call and the client is allowed to make it.
-pub(super) fn answer(rpc: &Arc<Rpc>, grant: &Grant, body: &[u8]) -> Option<Response> {
+pub(super) fn answer(
+    rpc: &Arc<RpcServerState>,
+    grant: &AccessGrant,
+    body: &[u8],
+) -> Option<Response> {
     let Calls::Single(call) = envelope::parse(body, 1).ok()? else {
         return None;
     };
-    let (method, _) = Call::read(call).content.ok()?;
+    let (method, _) = ParsedRpcCall::read(call).method_and_params.ok()?;
     if method != METHOD || !rpc.context.access.allows(grant, METHOD) {
         return None;
     }
@@ -66,7 +70,7 @@ pub(super) fn answer(rpc: &Arc<Rpc>, grant: &Grant, body: &[u8]) -> Option<Respo
     });
 
     // End the stream early if the node shuts down, or the client loses the right to the method.
-    let closing = rpc.closing.clone();
+    let closing = rpc.shutdown.clone();
     let grant = grant.clone();
     let ended = async move {
         let withdrawn = grant.withdrawn(Some(METHOD));

@@ -37,7 +37,9 @@ use axolotl_common::{
     genesis::{DEV_CHAIN_ID, GenesisDocument, dev_genesis},
     registry_api::NodeSelfStatus,
 };
-use axolotl_ledger::{BlockAttributes, ChainSpec, Role, Tx, Unlimited, state::account_key};
+use axolotl_ledger::{
+    AccountRole, BlockAttributes, ChainSpec, NoTimeLimit, Tx, state::account_key,
+};
 use axolotl_service::rpc_access::RpcAccess;
 use axolotl_txpool::{SenderState, TxPool, TxPoolLimits};
 use parking_lot::Mutex;
@@ -46,7 +48,7 @@ use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    NodeHandle, Rpc, RpcContext, RpcError, RpcLimits,
+    NodeHandle, RpcContext, RpcError, RpcLimits, RpcServerState,
     call::{CallDeadline, Caller, RpcCall},
     dispatch,
     params::Params,
@@ -139,7 +141,7 @@ impl Fixture {
             }),
             chain,
             limits,
-            origins: crate::Origins::default(),
+            cors_origins: crate::AllowedOrigins::default(),
             access: RpcAccess::default(),
             metrics: crate::RpcMetrics::default(),
         };
@@ -157,8 +159,8 @@ impl Fixture {
     }
 
     /// The handlers, without HTTP.
-    pub(super) fn rpc(&self) -> Arc<Rpc> {
-        Rpc::new(self.context.clone(), CancellationToken::new())
+    pub(super) fn rpc(&self) -> Arc<RpcServerState> {
+        RpcServerState::new(self.context.clone(), CancellationToken::new())
     }
 
     /// The account's next nonce, counted here.
@@ -210,17 +212,17 @@ impl Fixture {
     pub(super) fn append(&self) {
         let chain = &self.context.chain;
         let parent = chain.tip().header.clone();
-        let base_fee = super::eth::fees::next_fee(&self.rpc(), &chain.tip());
+        let base_fee = super::eth::fees::next_block_base_fee(&self.rpc(), &chain.tip());
         let attributes = BlockAttributes {
-            timestamp: parent.timestamp + 1,
-            builder: self.validator.public(),
+            timestamp_secs: parent.timestamp + 1,
+            builder_key: self.validator.public(),
             requests: Vec::new(),
         };
         let block = chain
             .build(
                 attributes,
                 &mut self.context.txpool.best(base_fee),
-                &Unlimited,
+                &NoTimeLimit,
             )
             .unwrap();
         let certificate = self.certify(Height(block.block.header.number), block.hash);
@@ -239,12 +241,12 @@ impl Fixture {
         let sender = |address: Address| {
             let account = state.account(&account_key(&address)).unwrap();
             SenderState {
-                role: Role::of(&chain.next_params(), &*state, address).unwrap(),
+                role: AccountRole::of(&chain.next_params(), &*state, address).unwrap(),
                 nonce: account.as_ref().map_or(0, |a| a.nonce),
                 balance: account.map_or(U256::ZERO, |a| a.balance),
             }
         };
-        let base_fee = super::eth::fees::next_fee(&self.rpc(), &head);
+        let base_fee = super::eth::fees::next_block_base_fee(&self.rpc(), &head);
         self.context.txpool.on_block(&txs, &sender, base_fee);
         head.header.number
     }
@@ -358,13 +360,17 @@ impl NodeHandle for StandIn {
 }
 
 /// Carries out one call without HTTP.
-pub(super) async fn call(rpc: &Arc<Rpc>, method: &str, params: Value) -> Result<Value, RpcError> {
+pub(super) async fn call(
+    rpc: &Arc<RpcServerState>,
+    method: &str,
+    params: Value,
+) -> Result<Value, RpcError> {
     call_from(rpc, Caller::default(), method, params).await
 }
 
 /// As [`call`], for a client with or without subscriptions.
 async fn call_from(
-    rpc: &Arc<Rpc>,
+    rpc: &Arc<RpcServerState>,
     caller: Caller,
     method: &str,
     params: Value,
@@ -375,7 +381,7 @@ async fn call_from(
 
 /// As [`call_from`]; returns the answer as it is sent.
 async fn text(
-    rpc: &Arc<Rpc>,
+    rpc: &Arc<RpcServerState>,
     caller: Caller,
     method: &str,
     params: Value,
@@ -389,7 +395,7 @@ async fn text(
 }
 
 /// Carries out a call that succeeds.
-async fn ok(rpc: &Arc<Rpc>, method: &str, params: Value) -> Value {
+async fn ok(rpc: &Arc<RpcServerState>, method: &str, params: Value) -> Value {
     match call(rpc, method, params.clone()).await {
         Ok(value) => value,
         Err(error) => panic!("{method} {params}: {} {error}", error.code()),
@@ -397,14 +403,14 @@ async fn ok(rpc: &Arc<Rpc>, method: &str, params: Value) -> Value {
 }
 
 /// Carries out a call that fails; returns code and message.
-async fn err(rpc: &Arc<Rpc>, method: &str, params: Value) -> (i64, String) {
+async fn err(rpc: &Arc<RpcServerState>, method: &str, params: Value) -> (i64, String) {
     match call(rpc, method, params.clone()).await {
         Ok(value) => panic!("{method} {params} gave {value}"),
         Err(error) => (error.code(), error.to_string()),
     }
 }
 
-async fn send(rpc: &Arc<Rpc>, raw: &Bytes) -> Value {
+async fn send(rpc: &Arc<RpcServerState>, raw: &Bytes) -> Value {
     ok(rpc, "eth_sendRawTransaction", json!([raw])).await
 }
 

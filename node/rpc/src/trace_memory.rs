@@ -5,7 +5,7 @@ use std::{cell::RefCell, sync::Arc};
 use axolotl_ledger::{StepSink, TraceMemory};
 
 use crate::{
-    answers::{AnswerBudget, AnswerBuffer, Reserved},
+    answers::{AnswerBudget, AnswerBudgetReservation, AnswerBuffer},
     error::RpcError,
 };
 
@@ -15,7 +15,7 @@ const MIN_RESERVATION_BYTES: usize = 256 << 10;
 
 /// Accounts for the data from which an answer is built, and reserves more of the budget for answers
 /// as that data grows.
-pub(super) struct GrowingMemory {
+pub(super) struct TraceMemoryBudget {
     budget: Arc<AnswerBudget>,
     max_bytes: usize,
     usage: RefCell<MemoryUsage>,
@@ -27,12 +27,12 @@ pub(super) struct GrowingMemory {
 struct MemoryUsage {
     used_bytes: usize,
     reserved_bytes: usize,
-    reservations: Vec<Reserved>,
+    reservations: Vec<AnswerBudgetReservation>,
     /// Why the last request for memory was refused.
     last_refusal: Option<RpcError>,
 }
 
-impl GrowingMemory {
+impl TraceMemoryBudget {
     /// Starts with no memory in use. Usage may grow up to `max_bytes`.
     pub(super) fn new(budget: &Arc<AnswerBudget>, max_bytes: usize, steps: AnswerBuffer) -> Self {
         Self {
@@ -60,7 +60,7 @@ impl GrowingMemory {
     }
 }
 
-impl StepSink for GrowingMemory {
+impl StepSink for TraceMemoryBudget {
     fn append(&self, json: &str) -> bool {
         let pushed = self.struct_logs.borrow_mut().push(json.as_bytes());
         match pushed {
@@ -73,7 +73,7 @@ impl StepSink for GrowingMemory {
     }
 }
 
-impl TraceMemory for GrowingMemory {
+impl TraceMemory for TraceMemoryBudget {
     fn take(&self, bytes: usize) -> bool {
         let mut usage = self.usage.borrow_mut();
         usage.used_bytes = usage.used_bytes.saturating_add(bytes);

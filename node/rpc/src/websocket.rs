@@ -6,15 +6,15 @@ use std::{sync::Arc, time::Instant};
 use axolotl_common::head_mark::HeadMark;
 use axolotl_jsonrpc::{
     log_query::LogQuery,
-    notification::Notifier,
+    notification::NotificationEncoder,
     source::{EventError, EventSource},
     subscriptions::Subscriber,
-    websocket::{Backend, Message},
+    websocket::{Backend, WebSocketAnswer},
 };
 use axolotl_ledger::Tx;
 use axolotl_service::{
-    http_server::websocket::{CloseCode, End},
-    rpc_access::Grant,
+    http_server::websocket::{CloseCode, WebSocketCloseReason},
+    rpc_access::AccessGrant,
 };
 use axum::{
     body::{Bytes, HttpBody},
@@ -29,11 +29,11 @@ use serde_json::Value;
 use tokio::sync::broadcast::Receiver;
 
 use crate::{
-    Rpc,
+    RpcServerState,
     call::{CallDeadline, Caller, RpcCall},
     convert,
     error::RpcError,
-    eth::blocks::need_receipts,
+    eth::blocks::check_receipts_held,
     front, heads,
     http::process,
     own,
@@ -41,24 +41,24 @@ use crate::{
 
 /// One client's connection.
 #[derive(Clone)]
-pub(super) struct Socket {
-    pub(super) rpc: Arc<Rpc>,
+pub(super) struct RpcWebSocket {
+    pub(super) rpc: Arc<RpcServerState>,
     pub(super) caller: Caller,
 }
 
-impl Socket {
+impl RpcWebSocket {
     fn call(&self) -> RpcCall {
         let deadline = CallDeadline::at(Instant::now() + self.rpc.limits().call_timeout);
         RpcCall::new(&self.rpc, self.caller.clone(), deadline)
     }
 }
 
-impl Backend for Socket {
-    fn grant(&self) -> &Grant {
+impl Backend for RpcWebSocket {
+    fn grant(&self) -> &AccessGrant {
         &self.caller.grant
     }
 
-    async fn answer(&self, body: Bytes, subscriber: Subscriber) -> Option<Message> {
+    async fn answer(&self, body: Bytes, subscriber: Subscriber) -> Option<WebSocketAnswer> {
         let caller = Caller {
             subscriber: Some(subscriber),
             ..self.caller.clone()
@@ -68,32 +68,33 @@ impl Backend for Socket {
         }
 
         let answer = process(&self.rpc, &caller, &body).await?;
-        Some(Message::Whole(answer.into_parts()))
+        Some(WebSocketAnswer::Whole(answer.into_parts()))
     }
 }
 
 /// Converts the front's HTTP response to a WebSocket message. Returns `None` if the request held
 /// only notifications.
-async fn message_of(response: Response) -> Option<Message> {
+async fn message_of(response: Response) -> Option<WebSocketAnswer> {
     if response.status() == StatusCode::NO_CONTENT {
         return None;
     }
 
     let body = response.into_body();
     let is_complete = body.size_hint().exact().is_some();
-    let broken_off = |_| End::new(CloseCode::Again, "an answer broke off; repeat the call");
+    let broken_off =
+        |_| WebSocketCloseReason::new(CloseCode::Again, "an answer broke off; repeat the call");
     let parts = body.into_data_stream().map_err(broken_off);
     if !is_complete {
-        return Some(Message::Streamed(parts.boxed()));
+        return Some(WebSocketAnswer::Streamed(parts.boxed()));
     }
 
     Some(match parts.try_collect().await {
-        Ok(parts) => Message::Whole(parts),
-        Err(end) => Message::Streamed(stream::iter([Err(end)]).boxed()),
+        Ok(parts) => WebSocketAnswer::Whole(parts),
+        Err(end) => WebSocketAnswer::Streamed(stream::iter([Err(end)]).boxed()),
     })
 }
 
-impl EventSource for Socket {
+impl EventSource for RpcWebSocket {
     type Transaction = Tx;
 
     fn head(&self) -> HeadMark {
@@ -107,7 +108,11 @@ impl EventSource for Socket {
         }))
     }
 
-    async fn notify_header(&self, height: u64, mut out: Notifier) -> Result<Notifier, EventError> {
+    async fn notify_header(
+        &self,
+        height: u64,
+        mut out: NotificationEncoder,
+    ) -> Result<NotificationEncoder, EventError> {
         let encode = move |rpc: &RpcCall| {
             out.push(&convert::header(&*rpc.final_block(height)?))?;
             Ok(out)
@@ -120,12 +125,12 @@ impl EventSource for Socket {
         query: Arc<LogQuery>,
         height: u64,
         after: Option<u64>,
-        mut out: Notifier,
-    ) -> Result<Notifier, EventError> {
+        mut out: NotificationEncoder,
+    ) -> Result<NotificationEncoder, EventError> {
         let encode = move |rpc: &RpcCall| {
             let stored = rpc.final_block(height)?;
             if query.may_match(&stored.block.header.logs_bloom) {
-                need_receipts(&stored)?;
+                check_receipts_held(&stored)?;
                 convert::logs(&stored, |log| query.matches(log))
                     .filter(|log| log.log_index > after)
                     .try_for_each(|log| out.push(&log))?;
@@ -139,7 +144,11 @@ impl EventSource for Socket {
         crate::forward::new_transactions(&self.rpc).await
     }
 
-    fn notify_transaction(tx: &Tx, full: bool, out: &mut Notifier) -> Result<(), RpcError> {
+    fn notify_transaction(
+        tx: &Tx,
+        full: bool,
+        out: &mut NotificationEncoder,
+    ) -> Result<(), RpcError> {
         if full {
             out.push(&convert::pending(tx))
         } else {

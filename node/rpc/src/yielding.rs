@@ -27,9 +27,9 @@ const MAX_SLOWDOWN: u32 = 16;
 
 /// The time limit of a trace. The EVM polls it between instructions, and the trace yields there.
 #[derive(Debug)]
-pub(crate) struct Yielding {
+pub(crate) struct YieldingTimeLimit {
     deadline: CallDeadline,
-    share: Cell<CpuShare>,
+    cpu_share: Cell<CpuShare>,
 }
 
 /// How a trace has shared the CPU so far.
@@ -66,7 +66,7 @@ impl CpuShare {
     }
 }
 
-impl Yielding {
+impl YieldingTimeLimit {
     /// Starts a trace that ends by `deadline`, and waits for other threads for at most `budget`.
     pub(super) fn new(deadline: CallDeadline, budget: Duration) -> Self {
         let share = Cell::new(CpuShare {
@@ -75,17 +75,20 @@ impl Yielding {
             time_waiting: Duration::ZERO,
             max_time_waiting: budget,
         });
-        Self { deadline, share }
+        Self {
+            deadline,
+            cpu_share: share,
+        }
     }
 }
 
-impl TimeLimit for Yielding {
+impl TimeLimit for YieldingTimeLimit {
     fn is_optional(&self) -> bool {
         true
     }
 
     fn left(&self) -> Option<Duration> {
-        let share = self.share.get();
+        let share = self.cpu_share.get();
         let now = Instant::now();
         if share.is_yield_due(now) {
             thread::yield_now();
@@ -94,9 +97,9 @@ impl TimeLimit for Yielding {
                 #[expect(clippy::disallowed_methods, reason = "the pause itself is the purpose")]
                 thread::sleep(PAUSE);
             }
-            self.share.set(share.after_yield(now, Instant::now()));
+            self.cpu_share.set(share.after_yield(now, Instant::now()));
         }
-        Some(self.deadline.left())
+        Some(self.deadline.remaining())
     }
 }
 
@@ -107,8 +110,8 @@ mod tests {
     /// Returns how long a trace of this much work waits when each yield finds the processor in
     /// demand.
     fn waited(work: Duration, budget: Duration) -> Duration {
-        let mut share = Yielding::new(CallDeadline::at(Instant::now()), budget)
-            .share
+        let mut share = YieldingTimeLimit::new(CallDeadline::at(Instant::now()), budget)
+            .cpu_share
             .get();
         let mut now = share.resumed_at;
         for _ in 0..work.as_micros() / 10 {
@@ -122,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_trace_on_a_busy_machine_waits_in_proportion_to_its_work_and_within_its_budget() {
+    fn a_trace_on_a_busy_machine_pauses_in_proportion_to_its_work_up_to_a_limit() {
         let ms = Duration::from_millis;
         assert_eq!(waited(Duration::from_micros(40), ms(2_500)), ms(0));
         assert_eq!(waited(ms(10), ms(2_500)), ms(160));

@@ -31,7 +31,7 @@ async fn the_api_reference_lists_every_route() {
         Arc::new(|| None),
         Arc::new(String::new),
         None,
-        Refusals::default(),
+        RefusalRecorder::default(),
         None,
     );
     let listener = tokio::net::TcpListener::bind(("127.0.0.1", 0)).await;
@@ -64,7 +64,7 @@ fn a_node_whose_runtime_hangs_is_not_live() {
         readiness: watch::channel(Readiness::Ready).1,
         status: Arc::new(|| None),
         metrics: Arc::new(String::new),
-        republishing: None,
+        republishing_warning: None,
         main_runtime: runtime.handle().clone(),
     })));
     assert_eq!(probe.as_mut().now_or_never(), None);

@@ -18,7 +18,7 @@ use tokio::sync::watch;
 
 use crate::{
     config::Config,
-    registry_link::peers::{Addresses, Registered},
+    registry_link::peers::{Addresses, RegisteredPeers},
 };
 
 /// Interval at which the list is rebuilt even without a known change.
@@ -27,12 +27,12 @@ const REBUILD_INTERVAL: Duration = Duration::from_secs(30);
 const MAX_FORMER_VALIDATORS: usize = 256;
 
 /// The sources of the allow list, and the parts of the node that use the list.
-pub(super) struct Admission {
+pub(super) struct PeerAdmission {
     pub(super) chain: Chain,
     pub(super) network: Network,
     pub(super) sync: SyncHandle,
     /// The last list of registered nodes; unchanged while the registry is unreachable.
-    pub(super) registered: watch::Receiver<Registered>,
+    pub(super) registered_peers: watch::Receiver<RegisteredPeers>,
     /// Peers named by the configuration, with their addresses where known.
     pub(super) configured_peers: Vec<PeerEntry>,
 }
@@ -43,7 +43,7 @@ pub(super) struct Admission {
 /// When a peer to dial has no usable peer id.
 pub(super) fn configured_peers(config: &Config) -> anyhow::Result<Vec<PeerEntry>> {
     let mut entries: Vec<PeerEntry> = config
-        .allow_peers
+        .extra_allowed_peers
         .iter()
         .map(|key| PeerEntry {
             public_key: *key,
@@ -66,7 +66,7 @@ pub(super) fn configured_peers(config: &Config) -> anyhow::Result<Vec<PeerEntry>
 }
 
 /// Keeps the network's allow list up to date.
-pub(super) async fn run(mut admission: Admission) -> anyhow::Result<()> {
+pub(super) async fn run(mut admission: PeerAdmission) -> anyhow::Result<()> {
     let mut heads = admission.chain.subscribe();
     let mut applied_epoch_and_ballot = None;
     // Former validators stay admitted: they may still need the block that removed them, and they
@@ -93,7 +93,7 @@ pub(super) async fn run(mut admission: Admission) -> anyhow::Result<()> {
             }
 
             let member_keys = validators.members().iter().map(|member| member.public_key);
-            let registered = admission.registered.borrow_and_update().clone();
+            let registered = admission.registered_peers.borrow_and_update().clone();
             let mut allowed = allow_list(
                 &member_keys.collect::<Vec<_>>(),
                 &admission.configured_peers,
@@ -121,7 +121,9 @@ pub(super) async fn run(mut admission: Admission) -> anyhow::Result<()> {
             let needed: BTreeSet<_> = seated.iter().copied().chain(configured_keys).collect();
             let optional = optional_peers(&allowed, &needed, &registered);
 
-            admission.sync.set_approved(&needed | &registered.joining);
+            admission
+                .sync
+                .set_approved(&needed | &registered.joining_nodes);
             admission.network.set_validators(seated).await;
             admission.network.set_allowed(allowed).await;
             admission.network.set_optional(optional).await;
@@ -130,7 +132,7 @@ pub(super) async fn run(mut admission: Admission) -> anyhow::Result<()> {
         tokio::select! {
             changed = heads.changed() => changed?,
             // Without a registry, or after the end of its task, the last list stays in force.
-            changed = admission.registered.changed(), if is_registry_task_running => {
+            changed = admission.registered_peers.changed(), if is_registry_task_running => {
                 is_registry_task_running = changed.is_ok();
                 needs_rebuild = true;
             }
@@ -144,10 +146,10 @@ pub(super) async fn run(mut admission: Admission) -> anyhow::Result<()> {
 fn optional_peers(
     admitted: &Addresses,
     needed: &BTreeSet<PublicKey>,
-    registered: &Registered,
+    registered: &RegisteredPeers,
 ) -> BTreeSet<PublicKey> {
     let is_optional =
-        |key: &&PublicKey| !needed.contains(key) && !registered.hints.contains_key(key);
+        |key: &&PublicKey| !needed.contains(key) && !registered.address_hints.contains_key(key);
     admitted.keys().filter(is_optional).copied().collect()
 }
 
@@ -158,7 +160,7 @@ fn is_barred(
     validators: &ValidatorSet,
     recent_sets: &ValidatorSets,
     drafted: &[Member],
-    registered: &Registered,
+    registered: &RegisteredPeers,
 ) -> bool {
     let has_or_gets_seat =
         validators.contains(key) || drafted.iter().any(|member| member.public_key == *key);
@@ -172,7 +174,7 @@ fn is_barred(
             .rev()
             .find_map(|set| Some(&set.seat(key)?.owner))
     };
-    registered.barred.contains(key)
+    registered.barred_keys.contains(key)
         || validators
             .ownership()
             .is_some_and(|ownership| ownership.is_barred(key, last_owner()))
@@ -186,7 +188,7 @@ fn is_barred(
 fn allow_list(
     members: &[PublicKey],
     configured: &[PeerEntry],
-    registered: &Registered,
+    registered: &RegisteredPeers,
     former: &BTreeSet<PublicKey>,
 ) -> Addresses {
     let mut list = Addresses::new();
@@ -195,7 +197,7 @@ fn allow_list(
     let keys_by_priority = members
         .iter()
         .chain(configured_keys)
-        .chain(registered.admitted.keys())
+        .chain(registered.admitted_peers.keys())
         .chain(former);
     for key in keys_by_priority {
         if list.len() < MAX_ALLOWED_PEERS {
@@ -216,8 +218,8 @@ fn allow_list(
     let address_sources = configured
         .iter()
         .map(|entry| (&entry.public_key, &entry.multiaddrs))
-        .chain(&registered.admitted)
-        .chain(&registered.hints);
+        .chain(&registered.admitted_peers)
+        .chain(&registered.address_hints);
     for (key, addresses) in address_sources {
         let Some(known_addresses) = list.get_mut(key) else {
             continue;

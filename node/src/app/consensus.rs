@@ -22,7 +22,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::{
     events,
     listeners::Listeners,
-    meters::Meters,
+    meters::NodeInstrumentation,
     storage::{RecoveredState, Storage},
 };
 use crate::{
@@ -33,15 +33,15 @@ use crate::{
 const ENGINE_ERROR_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Handles to the parts that talk to peers, and the tasks of those parts.
-pub(super) struct Consensus {
+pub(super) struct PeerComponents {
     pub(super) network: Network,
     pub(super) engine: Engine,
-    pub(super) transactions: TransactionGossip,
+    pub(super) transaction_gossip: TransactionGossip,
     pub(super) sync: SyncHandle,
     pub(super) applier: Arc<dyn BlockApplier>,
-    pub(super) sources: ChainDataSources,
-    pub(super) trust: StateSyncTrust,
-    pub(super) meters: Meters,
+    pub(super) chain_data_sources: ChainDataSources,
+    pub(super) state_sync_trust: StateSyncTrust,
+    pub(super) meters: NodeInstrumentation,
     engine_exit: oneshot::Receiver<Result<(), EngineError>>,
     /// Stops the engine when dropped. The shutdown request does not stop the engine, which still
     /// has to hand over the leadership.
@@ -49,7 +49,7 @@ pub(super) struct Consensus {
     tasks: Tasks,
 }
 
-impl Consensus {
+impl PeerComponents {
     pub(super) async fn start(
         config: &Config,
         listeners: &Listeners,
@@ -57,7 +57,11 @@ impl Consensus {
         recovered: RecoveredState,
         shutdown: &CancellationToken,
     ) -> anyhow::Result<Self> {
-        let Storage { data, chain, .. } = storage;
+        let Storage {
+            data_dir: data,
+            chain,
+            ..
+        } = storage;
         let mut tasks = Tasks::default();
 
         let peer_status_data = SharedPeerStatusData::new(
@@ -87,7 +91,7 @@ impl Consensus {
         };
         tasks.spawn(async { network_task.await.context("the network failed") });
 
-        let meters = Meters::new(config, storage, metrics);
+        let meters = NodeInstrumentation::new(config, storage, metrics);
         for peer in &config.bootstrap_peers {
             network.dial(peer).await?;
         }
@@ -117,13 +121,13 @@ impl Consensus {
             storage,
             &network,
             &meters,
-            recovered.readmission,
+            recovered.tx_readmission,
             &mut tasks,
         );
 
         let trust = StateSyncTrust::new(config.trusted_block, listeners.registry.is_some());
         let role = if listeners.follower.is_some() {
-            let retained_blocks = config.retention.retained_blocks();
+            let retained_blocks = config.block_retention.retained_blocks();
             SyncRole::Follower { retained_blocks }
         } else {
             SyncRole::Peer
@@ -131,12 +135,12 @@ impl Consensus {
         let state_syncer = StateSyncer {
             chain: chain.clone(),
             engine: engine.clone(),
-            mode: config.sync,
+            mode: config.sync_mode,
             role,
             trust: trust.clone(),
         };
         let sources = ChainDataSources::new(network.clone());
-        let synced_chain = Arc::new(events::SyncedChain {
+        let synced_chain = Arc::new(events::SyncChainAdapter {
             chain: chain.clone(),
             engine: engine.clone(),
             trusted_block: config
@@ -153,7 +157,7 @@ impl Consensus {
 
         let dispatcher = events::EventDispatcher {
             engine: engine.clone(),
-            transactions: transactions.clone(),
+            transaction_gossip: transactions.clone(),
             sync: sync.clone(),
             network: network.clone(),
             locked_block_permits: Arc::new(Semaphore::new(events::MAX_LOCKED_BLOCK_REQUESTS)),
@@ -165,11 +169,11 @@ impl Consensus {
         Ok(Self {
             network,
             engine,
-            transactions,
+            transaction_gossip: transactions,
             sync,
             applier: synced_chain,
-            sources,
-            trust,
+            chain_data_sources: sources,
+            state_sync_trust: trust,
             meters,
             engine_exit,
             engine_stop_guard: stop_engine.drop_guard(),
@@ -217,15 +221,15 @@ async fn engine_outcome(
 fn network_config(listeners: &Listeners, storage: &Storage) -> NetworkConfig {
     let spec = storage.chain.spec();
     NetworkConfig {
-        key: storage.data.key().clone(),
+        key: storage.data_dir.key().clone(),
         chain: spec.chain,
-        listen: listeners.p2p,
-        advertise: listeners.multiaddrs.clone(),
+        listen_address: listeners.p2p_listen_address,
+        advertised_addresses: listeners.advertised_multiaddrs.clone(),
         // Gossip cannot change its size limit while it runs, so it gets the highest possible one.
         // Consensus applies the actual limit of each height.
-        max_block_bytes: axolotl_ledger::params::bytes(spec.block_bytes_ceiling()),
-        book: Some(storage.data.peers_path()),
-        agent: release::agent(),
+        max_block_bytes: axolotl_ledger::params::saturating_usize(spec.block_bytes_ceiling()),
+        peer_book_path: Some(storage.data_dir.peers_path()),
+        agent_version: release::agent(),
     }
 }
 
@@ -233,7 +237,7 @@ fn start_gossip(
     listeners: &Listeners,
     storage: &Storage,
     network: &Network,
-    meters: &Meters,
+    meters: &NodeInstrumentation,
     readmission: TxJournalReadmission,
     tasks: &mut Tasks,
 ) -> TransactionGossip {
@@ -263,7 +267,7 @@ fn start_gossip(
 
 fn start_sync(
     sources: ChainDataSources,
-    synced_chain: Arc<events::SyncedChain>,
+    synced_chain: Arc<events::SyncChainAdapter>,
     state_syncer: StateSyncer,
     shutdown: CancellationToken,
     tasks: &mut Tasks,

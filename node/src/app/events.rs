@@ -25,7 +25,7 @@ use axolotl_engine::{
 /// Passes each network event to the part of the node that handles it.
 pub(super) struct EventDispatcher {
     pub(super) engine: Engine,
-    pub(super) transactions: TransactionGossip,
+    pub(super) transaction_gossip: TransactionGossip,
     pub(super) sync: SyncHandle,
     pub(super) network: Network,
     /// Limits how many requests for a locked block, which is not final yet, are served at a time.
@@ -62,7 +62,7 @@ impl EventDispatcher {
                 transactions,
                 token,
             } => {
-                self.transactions
+                self.transaction_gossip
                     .queue_peer_batch(from, transactions, token);
             }
             NetworkEvent::Record { from, bytes, token } => {
@@ -75,23 +75,23 @@ impl EventDispatcher {
                 // The peer reports the highest vote and the seal that it holds from this node's key.
                 // The engine uses them to detect that its own log has lost votes.
                 let vote = status
-                    .highest_vote_of_you
+                    .receiver_highest_vote
                     .as_ref()
                     .and_then(|bytes| SignedVote::try_from_slice(bytes).ok());
                 let seal = status
-                    .seal_of_you
+                    .receiver_seal
                     .as_ref()
                     .and_then(|bytes| SignedSealNote::try_from_slice(bytes).ok());
                 let answer = AmnesiaCheckAnswer {
                     from: peer,
                     highest_vote: vote,
                     head_height: status.height,
-                    is_unfit: status.unfit,
+                    is_unfit: status.is_unfit,
                 };
                 self.engine.deliver_highest_vote(answer, seal);
 
                 self.sync
-                    .report_peer_heights(peer, status.height, status.oldest);
+                    .report_peer_heights(peer, status.height, status.oldest_height);
             }
             NetworkEvent::BlocksWanted {
                 first,
@@ -113,7 +113,7 @@ impl EventDispatcher {
                 self.sync.serve_snapshot(&from, request, reply);
             }
             NetworkEvent::PoolWanted { request, reply } => {
-                pool_sync::serve(&self.transactions, &request, reply);
+                pool_sync::serve(&self.transaction_gossip, &request, reply);
             }
             NetworkEvent::LockedWanted { block, reply } => {
                 // When all permits are taken, the peer gets no answer and asks another one.
@@ -127,7 +127,7 @@ impl EventDispatcher {
             }
             NetworkEvent::Connected(peer) => {
                 self.engine.peer_connected(peer);
-                self.transactions.send_pool_to(peer);
+                self.transaction_gossip.send_pool_to(peer);
             }
             NetworkEvent::Disconnected(peer) => {
                 self.engine.peer_disconnected(peer);
@@ -138,14 +138,14 @@ impl EventDispatcher {
 }
 
 /// Gives sync access to the chain. Writes go through the engine's worker, which is the only writer.
-pub(super) struct SyncedChain {
+pub(super) struct SyncChainAdapter {
     pub(super) chain: Chain,
     pub(super) engine: Engine,
     /// A block that the chain must contain.
     pub(super) trusted_block: Option<TrustedBlock>,
 }
 
-impl BlockApplier for SyncedChain {
+impl BlockApplier for SyncChainAdapter {
     fn tip_height(&self) -> Height {
         self.chain.tip().height()
     }
@@ -155,7 +155,7 @@ impl BlockApplier for SyncedChain {
             let contradicts_trusted = |block: &SyncBlock| {
                 block.height() == trusted.height
                     && !TrustedBlockDescendant::new(trusted.height, trusted.hash)
-                        .ends_with(&block.block)
+                        .ends_with(&block.encoded_block)
             };
             blocks.iter().any(contradicts_trusted)
         });
@@ -185,13 +185,13 @@ fn to_sync_blocks(first: Height, read: Result<Vec<RawBlock>, StorageError>) -> V
             .into_iter()
             .map(Arc::unwrap_or_clone)
             .collect(),
-        block: raw.block,
+        encoded_block: raw.block,
         proof: raw.proof,
     };
     blocks.into_iter().map(to_sync_block).collect()
 }
 
-impl BlockSource for SyncedChain {
+impl BlockSource for SyncChainAdapter {
     fn blocks(&self, first: Height, count: usize, max_bytes: usize) -> Vec<SyncBlock> {
         to_sync_blocks(first, self.chain.raw_blocks(first, count, max_bytes))
     }
@@ -246,7 +246,7 @@ pub(super) async fn update_readiness(
     readiness: watch::Sender<Readiness>,
 ) -> anyhow::Result<()> {
     let mut tick = ticks::every(READINESS_CHECK_INTERVAL);
-    let mut pool_epoch = node.pool_epoch.subscribe();
+    let mut pool_epoch = node.last_pool_copy_epoch.subscribe();
 
     loop {
         tokio::select! {
@@ -306,14 +306,14 @@ pub(super) fn status_source(chain: Chain, shared_data: SharedPeerStatusData) -> 
         PeerStatus {
             chain: chain.spec().chain,
             height: head.height(),
-            oldest: chain.oldest_block(),
-            head: Hash(head.hash.0),
+            oldest_height: chain.oldest_block(),
+            head_hash: Hash(head.hash.0),
             epoch: head.validators.epoch(),
-            sealed: status_data.sealed_epoch,
-            unfit: status_data.is_unfit || status_data.is_hung,
+            sealed_epoch: status_data.sealed_epoch,
+            is_unfit: status_data.is_unfit || status_data.is_hung,
             version: release::agent(),
-            highest_vote_of_you: status_data.highest_votes.get(peer).cloned(),
-            seal_of_you: status_data.seal_notes.get(peer).cloned(),
+            receiver_highest_vote: status_data.highest_votes.get(peer).cloned(),
+            receiver_seal: status_data.seal_notes.get(peer).cloned(),
         }
     })
 }

@@ -9,9 +9,9 @@ use anyhow::{Context, bail, ensure};
 use axolotl_chain::{Chain, TrustedBlock};
 use axolotl_common::{Hash, NodeId, PublicKey, genesis::GenesisDocument};
 use axolotl_engine::sync::SyncMode;
-use axolotl_files::remove_if_there;
+use axolotl_files::remove_if_exists;
 use axolotl_ledger::ChainSpec;
-use axolotl_settings::Faults;
+use axolotl_settings::ConfigurationFaults;
 use axolotl_storage::{
     DataDir,
     genesis_file::{GenesisFileError, GenesisHead, read_genesis, read_new_genesis},
@@ -23,7 +23,7 @@ use super::listeners::Listeners;
 use crate::{
     config::{Config, checks},
     follow,
-    registry_link::{Backoff, DownloadError, RegistryLink},
+    registry_link::{Backoff, GenesisDownloadError, RegistryLink},
 };
 
 /// The file in the data directory that a genesis is downloaded to.
@@ -32,7 +32,7 @@ const DOWNLOAD_FILE_NAME: &str = "genesis.download";
 /// What a node needs before it opens its chain.
 pub(super) struct ObtainedGenesis {
     /// The genesis without its accounts.
-    pub(super) head: GenesisHead,
+    pub(super) genesis_head: GenesisHead,
     pub(super) label: NodeId,
     /// Keeps the node registered while it loads the genesis. Drop this guard once the genesis
     /// accounts are in the state store.
@@ -92,7 +92,7 @@ pub(super) async fn obtain(
         let registration_guard =
             registry.map(|link| link.register_while_loading(label, &head.document, files));
         return Ok(Some(ObtainedGenesis {
-            head: head.clone(),
+            genesis_head: head.clone(),
             label: label.clone(),
             registration_guard,
         }));
@@ -134,7 +134,7 @@ pub(super) async fn obtain(
         },
     };
     Ok(Some(ObtainedGenesis {
-        head,
+        genesis_head: head,
         label,
         registration_guard,
     }))
@@ -164,7 +164,7 @@ pub(super) fn executes_all_blocks(
     key: &PublicKey,
 ) -> bool {
     let genesis_validators = &document.axolotl().validators;
-    config.sync == SyncMode::Full
+    config.sync_mode == SyncMode::Full
         || genesis_validators
             .iter()
             .any(|member| member.public_key == *key)
@@ -183,7 +183,7 @@ pub(super) async fn download(
     let mut backoff = Backoff::new();
     loop {
         match registry.download_genesis(&path).await {
-            Err(DownloadError::Call(error)) if error.retryable() => {
+            Err(GenesisDownloadError::Call(error)) if error.retryable() => {
                 tracing::warn!(%error, "the genesis download was incomplete; retrying");
                 tokio::time::sleep(backoff.next_delay()).await;
             }
@@ -200,8 +200,8 @@ pub(super) async fn download(
         head.document.hash()
     );
 
-    block_in_place(|| data.take_genesis(&path, &head))?;
-    remove_if_there(&path)?;
+    block_in_place(|| data.import_genesis(&path, &head))?;
+    remove_if_exists(&path)?;
     Ok(head)
 }
 
@@ -220,7 +220,7 @@ fn read_in_background(
 async fn from_file(config: &Config, data: &DataDir, path: &Path) -> anyhow::Result<GenesisHead> {
     let fault = |why: &dyn std::fmt::Display| {
         let path = path.display().to_string();
-        Faults::one(format!("GENESIS_FILE={path}: {why}"))
+        ConfigurationFaults::one(format!("GENESIS_FILE={path}: {why}"))
     };
 
     let (head, is_new) = match data.genesis_taken_from(path)? {
@@ -247,7 +247,7 @@ async fn from_file(config: &Config, data: &DataDir, path: &Path) -> anyhow::Resu
             block_in_place(|| read_new_genesis(path, data.path())).map_err(|e| fault(&e.why))?;
         }
 
-        block_in_place(|| data.take_genesis(path, &head))?;
+        block_in_place(|| data.import_genesis(path, &head))?;
     }
     Ok(head)
 }
@@ -268,12 +268,12 @@ fn check_pinned(
     source: &str,
     document: &GenesisDocument,
     remedy: &'static str,
-) -> Result<(), Faults> {
-    let Some(hash) = config.genesis_hash else {
+) -> Result<(), ConfigurationFaults> {
+    let Some(hash) = config.pinned_genesis_hash else {
         return Ok(());
     };
     checks::pinned(document.hash(), hash, remedy)
-        .map_err(|why| Faults::one(format!("{source}: {why}")))
+        .map_err(|why| ConfigurationFaults::one(format!("{source}: {why}")))
 }
 
 /// Warns of genesis settings that the operator may not want: accounts whose private keys are

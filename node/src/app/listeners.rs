@@ -5,7 +5,7 @@ use std::{io::ErrorKind, net::SocketAddr, sync::Arc};
 
 use anyhow::Context;
 use axolotl_common::{ProcessId, health::Unready};
-use axolotl_service::{control_socket, http_server, watchdog::Watchdog};
+use axolotl_service::{control_socket, http_server, watchdog::SystemdWatchdog};
 use axolotl_storage::DataDir;
 use tokio::{
     net::{TcpListener, TcpSocket},
@@ -18,16 +18,16 @@ use crate::{
     admin::{self, Readiness},
     config::Config,
     follow::Follower,
-    health::Health,
+    health::NodeHealthSources,
     metrics::{Metrics, text_while_starting},
-    registry_link::{Identity, RegistryLink, drain},
+    registry_link::{RegistrationIdentity, RegistryLink, drain},
     tasks::Tasks,
 };
 
 /// What the servers report on, once the node has started.
 #[derive(Clone)]
 struct RunningNode {
-    health: Health,
+    health: NodeHealthSources,
     metrics: Arc<Metrics>,
 }
 
@@ -35,15 +35,15 @@ struct RunningNode {
 pub(super) struct Listeners {
     pub(super) readiness: watch::Sender<Readiness>,
     /// The address on which libp2p is to listen.
-    pub(super) p2p: SocketAddr,
+    pub(super) p2p_listen_address: SocketAddr,
     /// The libp2p addresses that this node advertises.
-    pub(super) multiaddrs: Vec<String>,
+    pub(super) advertised_multiaddrs: Vec<String>,
     pub(super) registry: Option<RegistryLink>,
     pub(super) follower: Option<Arc<Follower>>,
     pub(super) tasks: Tasks,
     /// `None` until the node has started.
-    running: watch::Sender<Option<RunningNode>>,
-    _watchdog: Watchdog,
+    running_node: watch::Sender<Option<RunningNode>>,
+    _watchdog: SystemdWatchdog,
     _p2p_port_reservation: Option<TcpSocket>,
 }
 
@@ -55,29 +55,32 @@ impl Listeners {
         data: &DataDir,
         shutdown: &CancellationToken,
     ) -> anyhow::Result<(Self, TcpListener)> {
-        let http = http_server::bind(config.http).map_err(bind_error(
+        let http = http_server::bind(config.http_address).map_err(bind_error(
             "the node's HTTP server",
-            config.http,
+            config.http_address,
             "HTTP_PORT",
         ))?;
-        let rpc = http_server::bind(config.rpc)
-            .map_err(bind_error("JSON-RPC", config.rpc, "RPC_PORT"))?;
+        let rpc = http_server::bind(config.rpc_address).map_err(bind_error(
+            "JSON-RPC",
+            config.rpc_address,
+            "RPC_PORT",
+        ))?;
 
         // Reserve the libp2p port here, because it is advertised before the network starts. With
         // PORT=0, this is where the system chooses the port.
         let reservation = config
-            .follow
+            .follow_settings
             .is_none()
-            .then(|| reserve(config.p2p))
+            .then(|| reserve(config.p2p_address))
             .transpose()
-            .map_err(bind_error("libp2p", config.p2p, "PORT"))?;
+            .map_err(bind_error("libp2p", config.p2p_address, "PORT"))?;
         let p2p = reservation
             .as_ref()
-            .map_or(Ok(config.p2p), TcpSocket::local_addr)?;
+            .map_or(Ok(config.p2p_address), TcpSocket::local_addr)?;
 
         let host = &config.advertise_host;
         let http_address = http.local_addr()?;
-        let p2p_hosts = [host].into_iter().chain(&config.further_p2p_hosts);
+        let p2p_hosts = [host].into_iter().chain(&config.additional_p2p_hosts);
         tracing::info!(address = %http_address, "HTTP server is listening");
 
         let scheme = if config.rpc_tls.is_some() {
@@ -92,11 +95,11 @@ impl Listeners {
                 |ip| SocketAddr::new(ip, port).to_string(),
             )
         };
-        let identity = Identity {
+        let identity = RegistrationIdentity {
             key: data.key().clone(),
             volume_id: data.volume_id(),
             incarnation: data.incarnation(),
-            process: ProcessId::generate(),
+            process_id: ProcessId::generate(),
             http_url: format!("http://{}", host_and_port(http_address.port())),
             rpc_url: format!("{scheme}://{}", host_and_port(rpc.local_addr()?.port())),
             p2p_addresses: p2p_hosts.map(|host| multiaddr(host, p2p.port())).collect(),
@@ -105,22 +108,22 @@ impl Listeners {
         let running = watch::Sender::new(None);
         let mut listeners = Self {
             readiness: watch::Sender::new(Readiness::Starting(Unready::JustStarted)),
-            p2p,
-            multiaddrs: identity.p2p_addresses.clone(),
+            p2p_listen_address: p2p,
+            advertised_multiaddrs: identity.p2p_addresses.clone(),
             registry: config
                 .registry
                 .as_ref()
                 .map(|settings| RegistryLink::new(settings, config, identity))
                 .transpose()?,
             follower: config
-                .follow
+                .follow_settings
                 .as_ref()
                 .map(|settings| Follower::new(settings, config.trusted_block, data, shutdown))
                 .transpose()?,
             tasks: Tasks::default(),
             _watchdog: watchdog(running.subscribe()),
             _p2p_port_reservation: reservation,
-            running,
+            running_node: running,
         };
         listeners.serve(config, data, http, shutdown.clone());
         Ok((listeners, rpc))
@@ -135,7 +138,7 @@ impl Listeners {
         http: TcpListener,
         shutdown: CancellationToken,
     ) {
-        let running = self.running.subscribe();
+        let running = self.running_node.subscribe();
         let running = move || running.borrow().clone();
         let running_for_metrics = running.clone();
         let running_for_holdings = running.clone();
@@ -145,7 +148,7 @@ impl Listeners {
             Some(RunningNode { health, metrics }) => {
                 metrics.text(Some(&health.node.sample(health.full_status())))
             }
-            None => text_while_starting(readiness.borrow().obstacle()),
+            None => text_while_starting(readiness.borrow().unready_reason()),
         });
         let routes = |token| {
             admin::router(
@@ -200,8 +203,8 @@ impl Listeners {
     }
 
     /// Makes the started node available to the status route, the metrics and the watchdog.
-    pub(super) fn publish(&self, health: Health, metrics: Arc<Metrics>) {
-        self.running
+    pub(super) fn publish(&self, health: NodeHealthSources, metrics: Arc<Metrics>) {
+        self.running_node
             .send_replace(Some(RunningNode { health, metrics }));
     }
 
@@ -212,8 +215,8 @@ impl Listeners {
 
 /// Starts the systemd watchdog. It notifies systemd only while the consensus thread and the disk
 /// respond, and the locks behind the node's status can be taken.
-fn watchdog(running: watch::Receiver<Option<RunningNode>>) -> Watchdog {
-    Watchdog::start(move || {
+fn watchdog(running: watch::Receiver<Option<RunningNode>>) -> SystemdWatchdog {
+    SystemdWatchdog::start(move || {
         let running = running.borrow().clone();
         async move {
             let node = running?.health.node;
@@ -274,7 +277,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_reserved_port_goes_only_to_a_listener() {
+    async fn a_reserved_port_can_be_bound_by_a_listener_but_not_by_an_outgoing_socket() {
         let reservation = reserve(([127, 0, 0, 1], 0).into()).unwrap();
         let address = reservation.local_addr().unwrap();
         let outgoing = TcpSocket::new_v4().unwrap();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axolotl_engine::engine::EngineMetrics;
 use axolotl_gateway::EmbeddedMetrics;
-use axolotl_metrics::{Catalog, spans::Spans};
+use axolotl_metrics::{MetricCatalog, spans::SpanCollector};
 use axolotl_rpc::RpcMetrics;
 use prometheus_client::registry::Registry;
 
@@ -12,34 +12,36 @@ use super::storage::Storage;
 use crate::{config::Config, metrics::Metrics};
 
 /// The metrics and trace spans that the parts of the node record.
-pub(super) struct Meters {
-    pub(super) spans: Spans,
+pub(super) struct NodeInstrumentation {
+    pub(super) spans: SpanCollector,
     pub(super) engine: EngineMetrics,
     pub(super) rpc: RpcMetrics,
     /// The metrics of the gateway that is embedded in a follower.
-    pub(super) gateway: EmbeddedMetrics,
+    pub(super) embedded_gateway: EmbeddedMetrics,
     /// All metrics, as `/metrics` serves them.
-    pub(super) exported: Arc<Metrics>,
+    pub(super) exported_metrics: Arc<Metrics>,
 }
 
-impl Meters {
+impl NodeInstrumentation {
     /// Adds the metrics of all other parts to `registry`, which already has the network's metrics.
     pub(super) fn new(config: &Config, storage: &Storage, mut registry: Registry) -> Self {
         let spans = config
             .traces
             .as_ref()
-            .map_or_else(Spans::default, |traces| Spans::new(traces.share));
+            .map_or_else(SpanCollector::default, |traces| {
+                SpanCollector::new(traces.sampling_ratio)
+            });
         let engine = EngineMetrics::default().with_spans(spans.clone());
         let rpc = RpcMetrics::default().traced_by(spans.clone());
 
-        let mut catalog = Catalog::new(&mut registry);
+        let mut catalog = MetricCatalog::new(&mut registry);
         storage.txpool.counters().declare(&mut catalog);
         storage.chain.metrics().declare(&mut catalog);
         engine.declare(&mut catalog);
         rpc.declare(&mut catalog);
         spans.declare(&mut catalog);
         config.rpc_access.refusals.declare(&mut catalog);
-        if let Some(tokens) = &config.rpc_access.token {
+        if let Some(tokens) = &config.rpc_access.token_file {
             tokens.metrics().declare(&mut catalog);
         }
         if let Some(tls) = &config.rpc_tls {
@@ -47,16 +49,16 @@ impl Meters {
         }
 
         let gateway = EmbeddedMetrics::default();
-        if config.follow.is_some() {
+        if config.follow_settings.is_some() {
             gateway.declare(&mut catalog);
         }
 
         Self {
-            gateway,
+            embedded_gateway: gateway,
             spans,
             engine,
             rpc,
-            exported: Metrics::new(registry, storage.data.path().to_owned()),
+            exported_metrics: Metrics::new(registry, storage.data_dir.path().to_owned()),
         }
     }
 }

@@ -38,7 +38,7 @@ use futures::future::BoxFuture;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use self::{consensus::Consensus, listeners::Listeners, services::Services, storage::Storage};
+use self::{consensus::PeerComponents, listeners::Listeners, services::Services, storage::Storage};
 use crate::{admin::Readiness, config::Config, registry_link::full_disk, resources::is_disk_full};
 
 /// Longest time that an orderly shutdown may take.
@@ -102,8 +102,9 @@ async fn run_until_stopped(config: &Config, shutdown: CancellationToken) -> anyh
             .await
         {
             Ok(Some(clearance)) => {
-                recovered.previous_run.unverified_frontier_proofs = clearance.proofs;
-                recovered.previous_run.is_voting_forbidden_as_old_copy = clearance.is_held;
+                recovered.previous_run.unverified_frontier_proofs = clearance.frontier_proofs;
+                recovered.previous_run.is_voting_forbidden_as_old_copy =
+                    clearance.is_held_from_voting;
             }
             stopped_or_failed => {
                 close(listeners.stop(), storage).await;
@@ -114,7 +115,7 @@ async fn run_until_stopped(config: &Config, shutdown: CancellationToken) -> anyh
     }
 
     let mut consensus =
-        Consensus::start(config, &listeners, &storage, recovered, &shutdown).await?;
+        PeerComponents::start(config, &listeners, &storage, recovered, &shutdown).await?;
     let mut services = Services::start(
         config,
         &listeners,
@@ -160,7 +161,7 @@ async fn run_until_stopped(config: &Config, shutdown: CancellationToken) -> anyh
 
 fn open_directory(config: &Config) -> anyhow::Result<DataDir> {
     // The password stays in memory only for as long as it takes to read the key.
-    let password = password::of_keys(config.key_password_file.as_deref())?;
+    let password = password::read_key_password(config.key_password_file.as_deref())?;
     let data = DataDir::open_with(
         &config.data_dir,
         password.as_ref().map(|password| password.as_str()),

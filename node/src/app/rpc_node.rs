@@ -9,20 +9,23 @@ use axolotl_engine::transactions::TransactionGossip;
 use axolotl_ledger::Tx;
 use axolotl_rpc::{NodeHandle, Upstream};
 
-use crate::{follow::Forwarding, health::Health, node::Node, registry_link::ObeyedAuthority};
+use crate::{
+    follow::UpstreamForwarder, health::NodeHealthSources, node::Node,
+    registry_link::ObeyedAuthority,
+};
 
 /// This node, as JSON-RPC uses it.
 pub(super) struct RpcNode {
     pub(super) node: Arc<Node>,
-    pub(super) health: Health,
-    pub(super) transactions: TransactionGossip,
+    pub(super) health: NodeHealthSources,
+    pub(super) transaction_gossip: TransactionGossip,
     pub(super) authority: Option<ObeyedAuthority>,
     pub(super) serves_followers: bool,
 }
 
 impl NodeHandle for RpcNode {
     fn announce(&self, tx: Tx) {
-        self.transactions.gossip(tx);
+        self.transaction_gossip.gossip(tx);
     }
 
     fn status(&self) -> NodeSelfStatus {
@@ -47,7 +50,7 @@ impl NodeHandle for RpcNode {
 
     fn waiting_records(&self) -> Vec<Arc<SignedRecord>> {
         self.node
-            .waiting()
+            .pending_records()
             .into_iter()
             .map(|change| change.signed_record)
             .collect()
@@ -66,19 +69,26 @@ impl NodeHandle for RpcNode {
     }
 
     fn genesis_path(&self) -> Option<PathBuf> {
-        Some(self.node.data.genesis_path())
+        Some(self.node.data_dir.genesis_path())
     }
 
     fn genesis_summary(&self) -> Option<Vec<u8>> {
-        let summary = self.node.data.genesis_head().ok()??.summary()?;
+        let summary = self.node.data_dir.genesis_head().ok()??.summary()?;
         serde_json::to_vec(&summary).ok()
     }
 
     fn upstream(&self) -> Option<Arc<dyn Upstream>> {
-        Some(Arc::new(Forwarding::new(self.node.follower.clone()?)))
+        Some(Arc::new(UpstreamForwarder::new(
+            self.node.follower.clone()?,
+        )))
     }
 
     fn abandoning_record(&self) -> Option<Arc<SignedRecord>> {
-        self.node.follower.as_ref()?.abandonment.record().cloned()
+        self.node
+            .follower
+            .as_ref()?
+            .timeline_abandonment
+            .record()
+            .cloned()
     }
 }

@@ -22,9 +22,9 @@ pub(super) fn rpc_threads() -> usize {
 
 /// Stops a runtime on drop. It does not wait for the runtime's threads, because a task must not
 /// block.
-struct ShutdownGuard(Option<Runtime>);
+struct RuntimeShutdownGuard(Option<Runtime>);
 
-impl Drop for ShutdownGuard {
+impl Drop for RuntimeShutdownGuard {
     fn drop(&mut self) {
         if let Some(runtime) = self.0.take() {
             runtime.shutdown_background();
@@ -61,6 +61,6 @@ where
         Ok(())
     });
 
-    let _guard = ShutdownGuard(Some(runtime));
+    let _guard = RuntimeShutdownGuard(Some(runtime));
     server_task.await?
 }

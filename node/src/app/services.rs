@@ -10,8 +10,8 @@ use tokio::{net::TcpListener, sync::watch, time::timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    admission::{self, Admission},
-    consensus::Consensus,
+    admission::{self, PeerAdmission},
+    consensus::PeerComponents,
     events,
     listeners::Listeners,
     rpc_node::RpcNode,
@@ -20,15 +20,16 @@ use super::{
 };
 use crate::{
     backfill,
-    catch_up::Pace,
+    catch_up::CatchUpEstimator,
     config::Config,
     follow, hang,
-    health::Health,
-    history::History,
+    health::NodeHealthSources,
+    history::HistoryRetention,
     node::Node,
     pool_sync, progress, prune,
     registry_link::{
-        RegistryLink, full_disk, outlook::RegistryOutlook, peers::PeerList, reports::Report,
+        RegistryLink, full_disk, outlook::RegistryStatusPoller, peers::PeerList,
+        reports::ReportingContext,
     },
     repair,
     resources::ResourceMeter,
@@ -41,7 +42,7 @@ use crate::{
 pub(super) struct Services {
     pub(super) tasks: Tasks,
     node: Arc<Node>,
-    health: Health,
+    health: NodeHealthSources,
     /// Cancelled when JSON-RPC has answered its last call.
     rpc_finished: CancellationToken,
 }
@@ -51,25 +52,33 @@ impl Services {
         config: &Config,
         listeners: &Listeners,
         storage: &Storage,
-        consensus: &Consensus,
+        consensus: &PeerComponents,
         rpc: TcpListener,
         started_at: SystemTime,
         shutdown: &CancellationToken,
     ) -> anyhow::Result<Self> {
-        let Storage { data, chain, .. } = storage;
-        let (history, history_requests) = History::open(config.retention, Arc::clone(data));
+        let Storage {
+            data_dir: data,
+            chain,
+            ..
+        } = storage;
+        let (history, history_requests) =
+            HistoryRetention::open(config.block_retention, Arc::clone(data));
         let node = Arc::new(assemble_node(
             config, listeners, storage, consensus, history,
         ));
         let node = || Arc::clone(&node);
 
         let registry = listeners.registry.as_ref();
-        let health = Health {
+        let health = NodeHealthSources {
             node: node(),
             readiness: listeners.readiness.subscribe(),
-            registry: registry.map(|registry| RegistryOutlook::new(registry, chain.clone())),
+            registry: registry.map(|registry| RegistryStatusPoller::new(registry, chain.clone())),
         };
-        listeners.publish(health.clone(), Arc::clone(&consensus.meters.exported));
+        listeners.publish(
+            health.clone(),
+            Arc::clone(&consensus.meters.exported_metrics),
+        );
 
         let mut services = Self {
             tasks: Tasks::default(),
@@ -83,11 +92,11 @@ impl Services {
         // A follower gets its blocks from upstreams. Every other node joins the peer network.
         match listeners.follower.clone() {
             Some(follower) => {
-                let parts = follow::Parts {
+                let parts = follow::FollowerComponents {
                     chain: chain.clone(),
-                    data: Arc::clone(data),
+                    data_dir: Arc::clone(data),
                     sync: services.node.sync.clone(),
-                    sources: services.node.sources.clone(),
+                    sources: services.node.chain_data_sources.clone(),
                     applier: Arc::clone(&consensus.applier),
                 };
                 services.tasks.spawn(follow::run(follower, parts));
@@ -101,7 +110,7 @@ impl Services {
                 )?;
                 services.tasks.spawn(pool_sync::run(
                     node(),
-                    consensus.transactions.clone(),
+                    consensus.transaction_gossip.clone(),
                     readiness.subscribe(),
                 ));
                 services.tasks.spawn(vote_paths::run(node()));
@@ -112,7 +121,7 @@ impl Services {
         let tasks = &mut services.tasks;
         if let Some(settings) = &config.traces {
             tasks.spawn(traces::run(
-                &settings.endpoint,
+                &settings.collector_url,
                 consensus.meters.spans.clone(),
                 node(),
                 started_at,
@@ -120,9 +129,9 @@ impl Services {
             )?);
         }
         tasks.spawn(hang::run(node()));
-        tasks.spawn(progress::run(chain.clone(), node().progress.clone()));
+        tasks.spawn(progress::run(chain.clone(), node().block_progress.clone()));
 
-        tasks.spawn(backfill::run(node(), config.backfill_rate));
+        tasks.spawn(backfill::run(node(), config.backfill_blocks_per_second));
         tasks.spawn(state::build_missing(
             node(),
             Arc::clone(data),
@@ -133,12 +142,12 @@ impl Services {
 
         tasks.spawn(repair::run(
             chain.clone(),
-            consensus.sources.clone(),
+            consensus.chain_data_sources.clone(),
             data.consensus_dir(),
         ));
         tasks.spawn(repair::restore_receipts(
             chain.clone(),
-            consensus.sources.clone(),
+            consensus.chain_data_sources.clone(),
         ));
         tasks.spawn(scrub::run(
             chain.clone(),
@@ -160,18 +169,18 @@ impl Services {
         registry: Option<RegistryLink>,
         shutdown: CancellationToken,
     ) -> anyhow::Result<()> {
-        let data = Arc::clone(&storage.data);
+        let data = Arc::clone(&storage.data_dir);
         let orders = match &registry {
             Some(registry) => registry.directive_context(storage.authority.as_ref(), &data)?,
             None => None,
         };
         let peers = Arc::new(PeerList::open(Arc::clone(&data), orders.as_ref()));
 
-        self.tasks.spawn(admission::run(Admission {
+        self.tasks.spawn(admission::run(PeerAdmission {
             chain: storage.chain.clone(),
             network: self.node.network.clone(),
             sync: self.node.sync.clone(),
-            registered: peers.subscribe(),
+            registered_peers: peers.subscribe(),
             configured_peers: admission::configured_peers(config)?,
         }));
 
@@ -179,12 +188,12 @@ impl Services {
             self.tasks.spawn(outlook.run());
         }
         if let Some(registry) = registry {
-            self.tasks.spawn(registry.report(Report {
+            self.tasks.spawn(registry.report(ReportingContext {
                 node: Arc::clone(&self.node),
                 peers,
-                orders,
+                directive_context: orders,
                 consensus_timeout: config.consensus_timeout,
-                data,
+                data_dir: data,
                 shutdown,
             }));
         }
@@ -195,7 +204,7 @@ impl Services {
         &mut self,
         config: &Config,
         storage: &Storage,
-        consensus: &Consensus,
+        consensus: &PeerComponents,
         listener: TcpListener,
         shutdown: CancellationToken,
     ) {
@@ -211,22 +220,22 @@ impl Services {
             node: Arc::new(RpcNode {
                 health: self.health.clone(),
                 node: Arc::clone(&self.node),
-                transactions: consensus.transactions.clone(),
+                transaction_gossip: consensus.transaction_gossip.clone(),
                 authority: storage.authority.clone(),
                 serves_followers: config.serves_followers.unwrap_or(is_development),
             }),
             limits: config.rpc_limits.clone(),
-            origins: config.rpc_origins.clone(),
+            cors_origins: config.rpc_origins.clone(),
             access: config.rpc_access.clone(),
             metrics: consensus.meters.rpc.clone(),
         };
-        let metrics = consensus.meters.gateway.clone();
+        let metrics = consensus.meters.embedded_gateway.clone();
         let front = follow::front(config, self.node.follower.clone(), &storage.chain, metrics);
         let tls = config.rpc_tls.clone();
 
         // A follower serves nothing until it reaches the trusted block, because the blocks below
         // that one may still turn out to be false.
-        let trusted = config.follow.as_ref().and(config.trusted_block);
+        let trusted = config.follow_settings.as_ref().and(config.trusted_block);
         let trusted_height = trusted.map(|trusted| trusted.height).unwrap_or_default();
         let mut heads = storage.chain.subscribe();
 
@@ -255,7 +264,7 @@ impl Services {
     pub(super) async fn drain(&self) {
         let settled = async {
             self.rpc_finished.cancelled().await;
-            self.node.clients_settled().await;
+            self.node.wait_for_client_transactions().await;
         };
         if timeout(HANDOVER_TIMEOUT, settled).await.is_err() {
             tracing::info!(
@@ -278,42 +287,42 @@ fn assemble_node(
     config: &Config,
     listeners: &Listeners,
     storage: &Storage,
-    consensus: &Consensus,
-    history: History,
+    consensus: &PeerComponents,
+    history: HistoryRetention,
 ) -> Node {
-    let data = &storage.data;
+    let data = &storage.data_dir;
     let meters = &consensus.meters;
 
     Node {
         label: watch::Sender::new(storage.label.clone()),
         volume_id: data.volume_id(),
         incarnation: data.incarnation(),
-        key: data.key().public(),
+        public_key: data.key().public(),
         chain: storage.chain.clone(),
         txpool: storage.txpool.clone(),
         network: consensus.network.clone(),
         engine: consensus.engine.clone(),
         sync: consensus.sync.clone(),
-        sources: consensus.sources.clone(),
-        trust: consensus.trust.clone(),
-        history,
+        chain_data_sources: consensus.chain_data_sources.clone(),
+        state_sync_trust: consensus.state_sync_trust.clone(),
+        history_retention: history,
         keeps_all_state: config.lookups.is_archive(),
-        data: Arc::clone(data),
-        pace: Pace::default(),
-        prompt: Arc::default(),
-        progress: watch::Sender::default(),
-        certificate: config
+        data_dir: Arc::clone(data),
+        catch_up_estimator: CatchUpEstimator::default(),
+        heartbeat_trigger: Arc::default(),
+        block_progress: watch::Sender::default(),
+        rpc_certificate_expiry: config
             .rpc_tls
             .as_ref()
             .map(|tls| tls.expiry().clone())
             .unwrap_or_default(),
-        pool_epoch: watch::Sender::default(),
-        resources: ResourceMeter::new(
+        last_pool_copy_epoch: watch::Sender::default(),
+        resource_meter: ResourceMeter::new(
             data.path().to_owned(),
             meters.engine.finality().clone(),
             meters.rpc.reads().clone(),
         ),
-        commits: meters.engine.commits().clone(),
+        commit_meter: meters.engine.commits().clone(),
         follower: listeners.follower.clone(),
     }
 }

@@ -38,7 +38,7 @@ const STATE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Returns how many blocks the log must have for a node without a state to wait for state sync
 /// instead of replaying them. Returns `None` if the node always replays.
 fn min_blocks_for_state_sync(config: &Config, spec: &ChainSpec, data: &DataDir) -> Option<u64> {
-    if config.sync == SyncMode::Full {
+    if config.sync_mode == SyncMode::Full {
         return None;
     }
 
@@ -74,8 +74,8 @@ pub(super) async fn open_chain(
         min_blocks_for_state_sync: min_blocks_for_state_sync(config, &spec, data),
         state_history,
         indexes_by_address: Some(address_index),
-        block_log_segment_bytes: config.retention.segment_bytes(),
-        ..StorageOptions::for_memory_budget(config.memory_budget)
+        block_log_segment_bytes: config.block_retention.segment_bytes(),
+        ..StorageOptions::for_memory_budget(config.memory_budget_bytes)
     };
 
     let opened = tokio::task::spawn_blocking(move || {

@@ -28,7 +28,7 @@ use crate::{
 
 /// The open stores.
 pub(super) struct Storage {
-    pub(super) data: Arc<DataDir>,
+    pub(super) data_dir: Arc<DataDir>,
     pub(super) label: NodeId,
     pub(super) chain: Chain,
     pub(super) txpool: TxPool,
@@ -39,7 +39,7 @@ pub(super) struct Storage {
 pub(super) struct RecoveredState {
     pub(super) consensus_log: ConsensusLog,
     pub(super) previous_run: PreviousRunState,
-    pub(super) readmission: TxJournalReadmission,
+    pub(super) tx_readmission: TxJournalReadmission,
 }
 
 impl Storage {
@@ -52,14 +52,14 @@ impl Storage {
         shutdown: &CancellationToken,
     ) -> anyhow::Result<Option<(Self, RecoveredState)>> {
         let ObtainedGenesis {
-            head,
+            genesis_head: head,
             label,
             registration_guard,
         } = genesis;
         let excerpt = data.genesis_excerpt(&head);
         let mut spec = ChainSpec::with_state_root(head.document, head.state_root)?;
-        Arc::make_mut(&mut spec).excerpt = excerpt;
-        genesis::warn_about(&spec, head.funds.has_dev_accounts);
+        Arc::make_mut(&mut spec).genesis_excerpt = excerpt;
+        genesis::warn_about(&spec, head.balance_totals.has_dev_accounts);
 
         let replaying = Unready::ReplayingBlocks { done: 0, total: 0 };
         readiness.send_replace(Readiness::Starting(replaying));
@@ -79,8 +79,8 @@ impl Storage {
         warn_of_slow_blocks(&chain);
 
         let (consensus_log, report) = ConsensusLog::open(&data.consensus_dir())?;
-        for stretch in &report.damage {
-            tracing::warn!(path = %stretch.path.display(), position = stretch.position, bytes = stretch.bytes, "the consensus log has unreadable records; check the disk");
+        for stretch in &report.damaged_ranges {
+            tracing::warn!(path = %stretch.segment_path.display(), position = stretch.log_position, bytes = stretch.length_bytes, "the consensus log has unreadable records; check the disk");
         }
         let previous_run = PreviousRunState::read(data, &consensus_log, &chain)?;
         if let Some(reason) = &previous_run.volume_unfit_reason {
@@ -93,7 +93,7 @@ impl Storage {
         let authority = ObeyedAuthority::of(&spec.genesis, last_directive(data)?.mandate)
             .map(|authority| authority.following(chain.subscribe()));
         let storage = Self {
-            data: Arc::clone(data),
+            data_dir: Arc::clone(data),
             label,
             chain,
             txpool,
@@ -102,7 +102,7 @@ impl Storage {
         let recovered = RecoveredState {
             consensus_log,
             previous_run,
-            readmission,
+            tx_readmission: readmission,
         };
         Ok(Some((storage, recovered)))
     }
@@ -140,12 +140,12 @@ async fn open_pool(
         Some(count) => (count, 0),
         None => (
             DEFAULT_POOL_TRANSACTIONS,
-            (config.memory_budget / POOL_GROWTH_DIVISOR) as usize,
+            (config.memory_budget_bytes / POOL_GROWTH_DIVISOR) as usize,
         ),
     };
     let limits = TxPoolLimits {
-        max_count,
-        growth_bytes,
+        max_transactions: max_count,
+        max_growth_bytes: growth_bytes,
         max_per_sender: config.mempool_max_per_sender,
         ..TxPoolLimits::default()
     };

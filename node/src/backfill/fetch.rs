@@ -11,7 +11,7 @@ use axolotl_network::{SyncBlock, limits::REQUESTS_PER_S};
 use axolotl_storage::block_log::{failed_count, raw_transactions};
 use tokio::time::{Instant, sleep_until};
 
-use super::plan::{Chunk, FetchFailure};
+use super::plan::{BackfillChunk, FetchFailure};
 
 /// The maximum size of a chunk's blocks and receipts, not counting the last response. A chunk is
 /// held in memory whole, because its blocks arrive in ascending order and are verified in
@@ -39,7 +39,7 @@ async fn paced_request<'a, T>(
 pub(super) async fn chunk(
     chain: &Chain,
     sources: &ChainDataSources,
-    chunk: &Chunk,
+    chunk: &BackfillChunk,
 ) -> Result<Vec<UnverifiedBlock>, FetchFailure> {
     let source = &chunk.source;
     let block_count = chunk.count();
@@ -70,7 +70,8 @@ pub(super) async fn chunk(
     let mut receipts: Vec<Option<Bytes>> = Vec::with_capacity(blocks.len());
     while let Some(block) = blocks.get(receipts.len()) {
         // A block without transactions has no receipts to fetch.
-        if raw_transactions(&block.block).is_ok_and(|transactions| transactions.is_empty()) {
+        if raw_transactions(&block.encoded_block).is_ok_and(|transactions| transactions.is_empty())
+        {
             receipts.push(Some(Bytes::new()));
             continue;
         }
@@ -98,7 +99,7 @@ pub(super) async fn chunk(
     }
 
     let combine = |(block, receipts): (SyncBlock, _)| UnverifiedBlock {
-        block: block.block,
+        block: block.encoded_block,
         proof: block.proof,
         receipts,
         revert_reasons: None,

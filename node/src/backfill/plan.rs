@@ -50,14 +50,14 @@ pub(super) enum ChainLoad {
 }
 
 /// Blocks to fetch from one source.
-pub(super) struct Chunk {
+pub(super) struct BackfillChunk {
     pub(super) source: Arc<dyn ChainDataSource>,
     pub(super) heights: RangeInclusive<u64>,
     /// Whether a block without its receipts fails the chunk.
     pub(super) needs_receipts: bool,
 }
 
-impl Chunk {
+impl BackfillChunk {
     pub(super) fn count(&self) -> u64 {
         self.heights.end() - self.heights.start() + 1
     }
@@ -84,7 +84,7 @@ pub(super) enum FetchFailure {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct FetchTiming {
     /// Size of the chunk, or 0 if it did not arrive.
-    bytes: usize,
+    fetched_bytes: usize,
     duration: Duration,
 }
 
@@ -94,13 +94,13 @@ impl FetchTiming {
         duration: Duration,
     ) -> Self {
         Self {
-            bytes: outcome.as_deref().map_or(0, total_bytes),
+            fetched_bytes: outcome.as_deref().map_or(0, total_bytes),
             duration,
         }
     }
 
     fn bytes_per_second(&self) -> f64 {
-        self.bytes as f64 / self.duration.as_secs_f64().max(f64::EPSILON)
+        self.fetched_bytes as f64 / self.duration.as_secs_f64().max(f64::EPSILON)
     }
 }
 
@@ -112,7 +112,7 @@ struct SourceBackoff {
     expires_at: Instant,
     /// The maximum number of blocks in the source's next chunk. Each gap in the source's blocks
     /// halves it, so that a few requests find where the gap ends.
-    max_blocks: u64,
+    max_chunk_blocks: u64,
 }
 
 impl SourceBackoff {
@@ -120,13 +120,13 @@ impl SourceBackoff {
     fn allowed_blocks(&self, last: u64, needs_receipts: bool, now: Instant) -> u64 {
         match self.last_failure {
             FetchFailure::NoReceipts(_) if !needs_receipts => u64::MAX,
-            _ if now >= self.expires_at => self.max_blocks,
+            _ if now >= self.expires_at => self.max_chunk_blocks,
             // Ask only for the blocks above the gap.
             FetchFailure::NoBlock(gap) | FetchFailure::NoReceipts(gap) if gap.0 <= last => {
-                self.max_blocks.min(last - gap.0)
+                self.max_chunk_blocks.min(last - gap.0)
             }
             FetchFailure::NoBlock(_) | FetchFailure::NoReceipts(_) | FetchFailure::TooLarge(_) => {
-                self.max_blocks
+                self.max_chunk_blocks
             }
             FetchFailure::NoAnswer | FetchFailure::TooSlow | FetchFailure::WrongBlock => 0,
         }
@@ -135,36 +135,36 @@ impl SourceBackoff {
 
 /// Plans the rounds of one backfill.
 #[derive(Debug)]
-pub(super) struct Planner {
+pub(super) struct BackfillPlanner {
     /// How many of the recently fetched blocks add up to about [`TARGET_CHUNK_BYTES`].
-    chunk_blocks: u64,
+    target_blocks_per_chunk: u64,
     max_blocks_per_second: Option<NonZeroU32>,
     /// Rotates the sources, so that all share the work.
     source_rotation: usize,
     /// The sources that have failed, by name.
-    backoffs: BTreeMap<String, SourceBackoff>,
+    backoff_by_source: BTreeMap<String, SourceBackoff>,
     /// Until when a source counts as slow, by its name.
-    slow_until: BTreeMap<String, Instant>,
+    slow_until_by_source: BTreeMap<String, Instant>,
     /// When the sources first lacked the receipts of the next block.
     receipts_missing_since: Option<Instant>,
 }
 
-impl Planner {
+impl BackfillPlanner {
     pub(super) fn new(source_rotation: usize, max_blocks_per_second: Option<NonZeroU32>) -> Self {
         Self {
-            chunk_blocks: MAX_CHUNK_BLOCKS / MAX_GROWTH_FACTOR / MAX_GROWTH_FACTOR,
+            target_blocks_per_chunk: MAX_CHUNK_BLOCKS / MAX_GROWTH_FACTOR / MAX_GROWTH_FACTOR,
             max_blocks_per_second,
             source_rotation,
-            backoffs: BTreeMap::new(),
-            slow_until: BTreeMap::new(),
+            backoff_by_source: BTreeMap::new(),
+            slow_until_by_source: BTreeMap::new(),
             receipts_missing_since: None,
         }
     }
 
     fn chunk_blocks(&self, load: ChainLoad) -> u64 {
         let blocks = match load {
-            ChainLoad::Idle => self.chunk_blocks,
-            ChainLoad::Busy => self.chunk_blocks / BUSY_DIVISOR,
+            ChainLoad::Idle => self.target_blocks_per_chunk,
+            ChainLoad::Busy => self.target_blocks_per_chunk / BUSY_DIVISOR,
         };
         blocks.clamp(1, MAX_CHUNK_BLOCKS)
     }
@@ -185,15 +185,17 @@ impl Planner {
         offers: &[SourceWithBlocks],
         load: ChainLoad,
         now: Instant,
-    ) -> Vec<Chunk> {
+    ) -> Vec<BackfillChunk> {
         self.source_rotation += 1;
-        self.slow_until.retain(|_, until| now < *until);
+        self.slow_until_by_source.retain(|_, until| now < *until);
 
         // Slow peers and stored history are asked only if no other peer can give the next block.
         let all_offers = Vec::from_iter(offers);
         let mut fast_peers = all_offers.clone();
         fast_peers.retain(|offer| {
-            let is_slow = self.slow_until.contains_key(&offer.source.to_string());
+            let is_slow = self
+                .slow_until_by_source
+                .contains_key(&offer.source.to_string());
             offer.source.peer().is_some() && !is_slow
         });
         for offers in [&fast_peers, &all_offers] {
@@ -225,10 +227,10 @@ impl Planner {
         load: ChainLoad,
         needs_receipts: bool,
         now: Instant,
-    ) -> Vec<Chunk> {
+    ) -> Vec<BackfillChunk> {
         // Returns the longest chunk ending at height `last` that the source may be asked for.
         let chunk_of = |offer: &SourceWithBlocks, last: u64| {
-            let backoff = self.backoffs.get(&offer.source.to_string());
+            let backoff = self.backoff_by_source.get(&offer.source.to_string());
 
             // A source that failed recently gets only the top chunk. A gap in a lower chunk would
             // overwrite the record of the gap that holds up the backfill.
@@ -243,7 +245,7 @@ impl Planner {
             let block_count = allowed_blocks.min(self.chunk_blocks(load));
             let first = last.saturating_sub(block_count.checked_sub(1)?);
             let held = offer.held_blocks.range_containing(Height(last))?;
-            Some(Chunk {
+            Some(BackfillChunk {
                 source: Arc::clone(&offer.source),
                 heights: first.max(*held.start()).max(*wanted.start())..=last,
                 needs_receipts,
@@ -277,7 +279,7 @@ impl Planner {
     /// fixed speed, because this node's own link may be slow.
     pub(super) fn compare_speeds(
         &mut self,
-        chunks: &[Chunk],
+        chunks: &[BackfillChunk],
         timings: &[FetchTiming],
         now: Instant,
     ) {
@@ -288,35 +290,42 @@ impl Planner {
             let name = chunk.source.to_string();
             let is_outpaced = timing.bytes_per_second() * SLOW_FACTOR < best_speed;
             if is_outpaced && timing.duration >= SLOW_CHUNK_TIME {
-                self.slow_until.insert(name, now + SLOW_SOURCE_TTL);
-            } else if !is_outpaced && timing.bytes > 0 && chunks.len() > 1 {
-                self.slow_until.remove(&name);
+                self.slow_until_by_source
+                    .insert(name, now + SLOW_SOURCE_TTL);
+            } else if !is_outpaced && timing.fetched_bytes > 0 && chunks.len() > 1 {
+                self.slow_until_by_source.remove(&name);
             }
         }
     }
 
     /// Records that a chunk has arrived, and sizes the next chunks by the size of its blocks.
-    pub(super) fn record_success(&mut self, chunk: &Chunk, blocks: &[UnverifiedBlock]) {
+    pub(super) fn record_success(&mut self, chunk: &BackfillChunk, blocks: &[UnverifiedBlock]) {
         let bytes = total_bytes(blocks).max(1) as u64;
         let blocks_in_target_size = chunk.count() * TARGET_CHUNK_BYTES / bytes;
-        self.chunk_blocks = blocks_in_target_size
-            .min(MAX_GROWTH_FACTOR * self.chunk_blocks)
+        self.target_blocks_per_chunk = blocks_in_target_size
+            .min(MAX_GROWTH_FACTOR * self.target_blocks_per_chunk)
             .clamp(1, MAX_CHUNK_BLOCKS);
 
         if chunk.needs_receipts {
             self.receipts_missing_since = None;
         }
-        if let Some(backoff) = self.backoffs.get_mut(&chunk.source.to_string()) {
-            backoff.max_blocks = backoff.max_blocks.saturating_mul(MAX_GROWTH_FACTOR);
+        if let Some(backoff) = self.backoff_by_source.get_mut(&chunk.source.to_string()) {
+            backoff.max_chunk_blocks = backoff.max_chunk_blocks.saturating_mul(MAX_GROWTH_FACTOR);
         }
     }
 
     /// Records why a chunk failed. A chunk that was too large shrinks the next ones, and any other
     /// failure restricts the chunk's source.
-    pub(super) fn record_failure(&mut self, chunk: &Chunk, failure: FetchFailure, now: Instant) {
+    pub(super) fn record_failure(
+        &mut self,
+        chunk: &BackfillChunk,
+        failure: FetchFailure,
+        now: Instant,
+    ) {
         let (duration, max_blocks) = match failure {
             FetchFailure::TooLarge(fetched) => {
-                self.chunk_blocks = (fetched.min(chunk.count()) / MAX_GROWTH_FACTOR).max(1);
+                self.target_blocks_per_chunk =
+                    (fetched.min(chunk.count()) / MAX_GROWTH_FACTOR).max(1);
                 return;
             }
             FetchFailure::NoAnswer | FetchFailure::TooSlow => (FAILURE_BACKOFF, u64::MAX),
@@ -329,9 +338,10 @@ impl Planner {
         let backoff = SourceBackoff {
             last_failure: failure,
             expires_at: now + duration,
-            max_blocks,
+            max_chunk_blocks: max_blocks,
         };
-        self.backoffs.insert(chunk.source.to_string(), backoff);
+        self.backoff_by_source
+            .insert(chunk.source.to_string(), backoff);
     }
 }
 

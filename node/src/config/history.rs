@@ -2,7 +2,7 @@
 
 use std::{str::FromStr, time::Duration};
 
-use axolotl_chain::{MIN_RETAINED_BLOCKS, MIN_STATE_BLOCKS, StateHistory};
+use axolotl_chain::{MIN_RETAINED_BLOCKS, MIN_STATE_BLOCKS, StateHistoryRetention};
 use axolotl_service::user_file;
 use axolotl_storage::block_log::BLOCK_LOG_OPTIONS;
 
@@ -17,36 +17,37 @@ const DEVELOPMENT_STATE_TTL: Duration = Duration::from_secs(24 * 60 * 60);
 /// What a node keeps for clients' lookups. The defaults of unset fields depend on the genesis,
 /// which is read after the settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Lookups {
-    pub(super) state_history: Option<StateHistory>,
-    pub(super) address_index: Option<bool>,
+pub struct LookupSettings {
+    pub(super) state_history: Option<StateHistoryRetention>,
+    pub(super) has_address_index: Option<bool>,
 }
 
-impl Lookups {
+impl LookupSettings {
     /// Returns how far back the state of blocks is kept.
-    pub(crate) fn state_history(self, is_development: bool) -> StateHistory {
+    pub(crate) fn state_history(self, is_development: bool) -> StateHistoryRetention {
         let default = if is_development {
             DEVELOPMENT_STATE_TTL
         } else {
             STATE_TTL
         };
-        self.state_history.unwrap_or(StateHistory::Time(default))
+        self.state_history
+            .unwrap_or(StateHistoryRetention::Time(default))
     }
 
     /// Returns whether every state is kept.
     pub(crate) fn is_archive(self) -> bool {
-        self.state_history == Some(StateHistory::All)
+        self.state_history == Some(StateHistoryRetention::All)
     }
 
     /// Returns whether transactions are indexed by address.
     pub(crate) fn address_index(self, is_development: bool) -> bool {
-        self.address_index.unwrap_or(is_development)
+        self.has_address_index.unwrap_or(is_development)
     }
 }
 
 /// Which blocks a node keeps, according to its settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Retention {
+pub enum BlockRetention {
     /// Every block.
     All,
     /// This number of the newest blocks.
@@ -55,13 +56,17 @@ pub enum Retention {
     Bytes(u64),
 }
 
-impl Retention {
-    pub(super) fn of(blocks: BlocksKept, budget: Option<u64>, state: Option<StateHistory>) -> Self {
+impl BlockRetention {
+    pub(super) fn of(
+        blocks: HistoryBlocksArg,
+        budget: Option<u64>,
+        state: Option<StateHistoryRetention>,
+    ) -> Self {
         match (blocks.0, budget) {
             (Some(blocks), _) => Self::Blocks(blocks),
             // An archive node keeps every block despite a budget, because its replacement has to
             // replay them.
-            (None, Some(bytes)) if state != Some(StateHistory::All) => Self::Bytes(bytes),
+            (None, Some(bytes)) if state != Some(StateHistoryRetention::All) => Self::Bytes(bytes),
             (None, _) => Self::All,
         }
     }
@@ -76,7 +81,7 @@ impl Retention {
 
     /// Returns the size of a segment of the block log.
     pub(crate) fn segment_bytes(self) -> u64 {
-        let default_bytes = BLOCK_LOG_OPTIONS.segment_bytes;
+        let default_bytes = BLOCK_LOG_OPTIONS.max_segment_bytes;
         match self {
             Self::Bytes(budget) => default_bytes.min(budget / SEGMENTS_PER_BUDGET),
             Self::All | Self::Blocks(_) => default_bytes,
@@ -86,34 +91,34 @@ impl Retention {
 
 /// The value of `STATE_HISTORY`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct StateKept(pub(super) StateHistory);
+pub(super) struct StateHistoryArg(pub(super) StateHistoryRetention);
 
-impl FromStr for StateKept {
+impl FromStr for StateHistoryArg {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         if text.eq_ignore_ascii_case("all") {
-            return Ok(Self(StateHistory::All));
+            return Ok(Self(StateHistoryRetention::All));
         }
 
         if let Ok(blocks) = text.parse() {
             return match blocks {
-                MIN_STATE_BLOCKS.. => Ok(Self(StateHistory::Blocks(blocks))),
+                MIN_STATE_BLOCKS.. => Ok(Self(StateHistoryRetention::Blocks(blocks))),
                 _ => Err("expected 128 blocks at least"),
             };
         }
 
         let time = user_file::value::duration(text);
         let time = time.map_err(|_| "expected a time such as 30m, a number of blocks, or all")?;
-        Ok(Self(StateHistory::Time(time)))
+        Ok(Self(StateHistoryRetention::Time(time)))
     }
 }
 
 /// The value of `HISTORY_BLOCKS`: how many blocks are kept. `None` means all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct BlocksKept(pub(super) Option<u64>);
+pub(super) struct HistoryBlocksArg(pub(super) Option<u64>);
 
-impl FromStr for BlocksKept {
+impl FromStr for HistoryBlocksArg {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
@@ -135,15 +140,15 @@ mod tests {
 
     #[test]
     fn history_settings_parse_as_a_time_a_block_count_or_all() {
-        let read = |text: &str| text.parse().map(|StateKept(kept)| kept);
-        assert_eq!(read("all"), Ok(StateHistory::All));
-        assert_eq!(read("128"), Ok(StateHistory::Blocks(128)));
+        let read = |text: &str| text.parse().map(|StateHistoryArg(kept)| kept);
+        assert_eq!(read("all"), Ok(StateHistoryRetention::All));
+        assert_eq!(read("128"), Ok(StateHistoryRetention::Blocks(128)));
         let day = Duration::from_secs(86_400);
-        assert_eq!(read("1day"), Ok(StateHistory::Time(day)));
+        assert_eq!(read("1day"), Ok(StateHistoryRetention::Time(day)));
         for wrong in ["", "127", "-1", "ever", "5 blocks"] {
             assert!(read(wrong).is_err(), "{wrong}");
         }
-        let read = |text: &str| text.parse().map(|BlocksKept(kept)| kept);
+        let read = |text: &str| text.parse().map(|HistoryBlocksArg(kept)| kept);
         assert_eq!(read("all"), Ok(None));
         assert_eq!(read("1000"), Ok(Some(1_000)));
         for wrong in ["", "999", "1h"] {

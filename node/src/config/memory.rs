@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_lowest_limit_of_a_group_and_its_ancestors_counts() {
+    fn the_memory_limit_is_the_lowest_of_the_cgroup_and_its_ancestors() {
         let root = tempfile::tempdir().unwrap();
         for (file, text) in [
             ("pod/memory.max", "1000\n"),

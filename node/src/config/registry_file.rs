@@ -4,14 +4,14 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use axolotl_service::registry_urls::RegistryUrls;
-use axolotl_settings::{Role, SettingsFile, Sources};
+use axolotl_settings::{Role, SettingSources, SettingsFile};
 
 pub(crate) const SETTING: &str = "REGISTRY_URL";
 
 /// Returns the settings file, if it decides the registry's URL. A flag or variable overrides the
 /// file.
-pub(super) fn file_with_url(sources: &Sources) -> Option<PathBuf> {
-    let file = sources.config.clone()?;
+pub(super) fn file_with_url(sources: &SettingSources) -> Option<PathBuf> {
+    let file = sources.config_file.clone()?;
     let path = file.path.clone();
 
     let effective_url = sources.get(Role::Node, SETTING)?.text;
@@ -23,8 +23,8 @@ pub(super) fn file_with_url(sources: &Sources) -> Option<PathBuf> {
 }
 
 fn url_in(file: SettingsFile) -> Option<String> {
-    let mut sources = Sources::default();
-    sources.config = Some(file);
+    let mut sources = SettingSources::default();
+    sources.config_file = Some(file);
     Some(sources.get(Role::Node, SETTING)?.text)
 }
 

@@ -4,13 +4,13 @@ use std::{path::PathBuf, time::Duration};
 
 use axolotl_rpc::RpcLimits;
 use axolotl_service::{
-    refusals::Refusals,
+    refusals::RefusalRecorder,
     rpc_access::{AllowedMethods, ExpectedClaims, JwtIssuer, RpcAccess, TokenFile},
     tls::ServerTls,
 };
 use axolotl_settings::{
-    Faults,
-    marks::{Input, Managed, Security},
+    ConfigurationFaults,
+    marks::{InputFileMark, ManagedNodeMark, SecurityMark},
     value,
 };
 use clap::Args;
@@ -43,43 +43,43 @@ pub(super) struct RpcArgs {
     /// File with the token that JSON-RPC clients must send as `Authorization: Bearer …`, or with lines of
     /// `NAME SECRET METHODS`; if unset, no token is required. Reloaded without a restart. A gateway in front of this node
     /// needs the same file.
-    // Not `Input::Reloaded`: a container has a copy of the file, and `stale_settings` must report
+    // Not `InputFileMark::Reloaded`: a container has a copy of the file, and `stale_settings` must report
     // that the copy still holds a revoked token.
-    #[arg(long, env = "RPC_TOKEN_FILE", add = Input::File, add = Security)]
+    #[arg(long, env = "RPC_TOKEN_FILE", add = InputFileMark::File, add = SecurityMark)]
     rpc_token_file: Option<PathBuf>,
     /// File with the secret for Engine API style JSON Web Tokens (HS256, 32 bytes in hex), which JSON-RPC then also
     /// accepts.
-    #[arg(long, env = "RPC_JWT_SECRET_FILE", add = Input::File, add = Security)]
+    #[arg(long, env = "RPC_JWT_SECRET_FILE", add = InputFileMark::File, add = SecurityMark)]
     rpc_jwt_secret_file: Option<PathBuf>,
     /// File with the public key (PEM) or the JWKS of an outside issuer, whose JSON Web Tokens (RS256, ES256) JSON-RPC
     /// then also accepts, for the methods in their claim `permissions`. Reloaded without a restart.
-    // Not `Input::Reloaded`, for the same reason as the token file.
-    #[arg(long, env = "RPC_JWT_PUBLIC_KEY_FILE", add = Input::File, add = Security)]
+    // Not `InputFileMark::Reloaded`, for the same reason as the token file.
+    #[arg(long, env = "RPC_JWT_PUBLIC_KEY_FILE", add = InputFileMark::File, add = SecurityMark)]
     rpc_jwt_public_key_file: Option<PathBuf>,
     /// The claim `iss` that such tokens must have; required with a JWKS.
-    #[arg(long, env = "JWT_ISSUER", value_name = "ISSUER", add = Security, add = Managed::OnRequest)]
+    #[arg(long, env = "JWT_ISSUER", value_name = "ISSUER", add = SecurityMark, add = ManagedNodeMark::OnRequest)]
     jwt_issuer: Option<String>,
     /// The claim `aud` that such tokens must have; required with a JWKS.
-    #[arg(long, env = "JWT_AUDIENCE", value_name = "AUDIENCE", add = Security, add = Managed::OnRequest)]
+    #[arg(long, env = "JWT_AUDIENCE", value_name = "AUDIENCE", add = SecurityMark, add = ManagedNodeMark::OnRequest)]
     jwt_audience: Option<String>,
     /// Allowed JSON-RPC methods, comma-separated: full names, prefixes such as `eth_`, `read`, or `*` for all. A gateway in
     /// front of this node needs `eth_` and `axolotl_status`.
-    #[arg(long, env = "RPC_METHODS", default_value = "*", add = Security)]
+    #[arg(long, env = "RPC_METHODS", default_value = "*", add = SecurityMark)]
     rpc_methods: AllowedMethods,
     /// TLS certificate file (PEM, followed by any intermediates); enables HTTPS for JSON-RPC. Reloaded without a
     /// restart.
     #[arg(long, env = "TLS_CERT_FILE")]
-    #[arg(add = Input::Reloaded, add = Security, add = Managed::OnRequest)]
+    #[arg(add = InputFileMark::Reloaded, add = SecurityMark, add = ManagedNodeMark::OnRequest)]
     tls_cert_file: Option<PathBuf>,
     /// TLS private key file (PEM).
     #[arg(long, env = "TLS_KEY_FILE")]
-    #[arg(add = Input::Reloaded, add = Security, add = Managed::OnRequest)]
+    #[arg(add = InputFileMark::Reloaded, add = SecurityMark, add = ManagedNodeMark::OnRequest)]
     tls_key_file: Option<PathBuf>,
 }
 
 impl RpcArgs {
     /// Loads the credentials that clients may use, and the methods that they may call.
-    pub(super) fn access(&self, faults: &mut Faults) -> RpcAccess {
+    pub(super) fn access(&self, faults: &mut ConfigurationFaults) -> RpcAccess {
         let expected = ExpectedClaims {
             issuer: self.jwt_issuer.clone(),
             audience: self.jwt_audience.clone(),
@@ -90,22 +90,22 @@ impl RpcArgs {
         }
 
         RpcAccess {
-            token: faults.load(
+            token_file: faults.load(
                 "RPC_TOKEN_FILE",
                 self.rpc_token_file.as_deref(),
                 TokenFile::open,
             ),
-            jwt: faults.content("RPC_JWT_SECRET_FILE", self.rpc_jwt_secret_file.as_deref()),
-            issuer: faults.load("RPC_JWT_PUBLIC_KEY_FILE", key_file, |file| {
+            jwt_secret: faults.content("RPC_JWT_SECRET_FILE", self.rpc_jwt_secret_file.as_deref()),
+            jwt_issuer: faults.load("RPC_JWT_PUBLIC_KEY_FILE", key_file, |file| {
                 JwtIssuer::open(file, expected)
             }),
-            methods: self.rpc_methods.clone(),
-            refusals: Refusals::default(),
+            allowed_methods: self.rpc_methods.clone(),
+            refusals: RefusalRecorder::default(),
         }
     }
 
     /// Loads the TLS certificate, if one is configured.
-    pub(super) fn tls(self, faults: &mut Faults) -> Option<ServerTls> {
+    pub(super) fn tls(self, faults: &mut ConfigurationFaults) -> Option<ServerTls> {
         faults.check(
             "TLS_CERT_FILE, TLS_KEY_FILE",
             ServerTls::from_settings(self.tls_cert_file, self.tls_key_file),
@@ -119,7 +119,7 @@ impl RpcArgs {
             call_timeout: self.rpc_timeout,
             request_timeout: defaults.request_timeout.max(self.rpc_timeout),
             max_response_bytes,
-            max_answers_bytes: max_response_bytes + OTHER_ANSWERS_BYTES,
+            answer_budget_bytes: max_response_bytes + OTHER_ANSWERS_BYTES,
             max_logs: self.rpc_max_logs.unwrap_or(defaults.max_logs),
             max_log_blocks: self.rpc_max_log_blocks.unwrap_or(defaults.max_log_blocks),
             ..defaults

@@ -2,12 +2,12 @@
 
 use super::*;
 
-fn read(args: &[&str]) -> Result<Config, Faults> {
+fn read(args: &[&str]) -> Result<Config, ConfigurationFaults> {
     NodeArgs::from_flags(args)
 }
 
 #[test]
-fn defaults_need_only_a_name_or_a_registry() {
+fn a_registry_url_or_a_node_id_with_a_stored_genesis_is_enough_configuration() {
     let config = read(&["--registry-url", "http://registry:9090/"]).unwrap();
     assert_eq!(config.registry.unwrap().url, "http://registry:9090");
     let (found, default) = (config.rpc_limits, RpcLimits::default());
@@ -17,7 +17,11 @@ fn defaults_need_only_a_name_or_a_registry() {
         "the settings repeat the defaults of the interface"
     );
     assert_eq!(
-        (config.p2p.port(), config.http.port(), config.rpc.port()),
+        (
+            config.p2p_address.port(),
+            config.http_address.port(),
+            config.rpc_address.port()
+        ),
         (50051, 8080, 8545)
     );
     assert!(
@@ -135,7 +139,7 @@ fn all_faults_are_reported_at_once() {
     }
 }
 #[test]
-fn an_empty_value_counts_as_unset_or_is_an_error() {
+fn an_empty_value_unsets_an_optional_setting_but_is_an_error_for_port_and_role() {
     let line = [
         "--node-id=",
         "--registry-url=http://registry:9090",
@@ -143,7 +147,7 @@ fn an_empty_value_counts_as_unset_or_is_an_error() {
         "--genesis-hash=",
     ];
     let config = read(&line).unwrap();
-    assert_eq!(config.genesis_hash, None);
+    assert_eq!(config.pinned_genesis_hash, None);
     assert_eq!(config.registry.unwrap().join_token_file, None);
     let line = [
         "--node-id=",
@@ -163,15 +167,15 @@ fn an_empty_value_counts_as_unset_or_is_an_error() {
 fn all_blocks_are_retained_unless_a_setting_limits_them() {
     let retention = |flags: &[&str]| {
         let line = [&["--registry-url=http://registry:9090"], flags].concat();
-        read(&line).map(|config| config.retention)
+        read(&line).map(|config| config.block_retention)
     };
-    assert_eq!(retention(&[]), Ok(Retention::All));
-    assert_eq!(retention(&["--data-budget="]), Ok(Retention::All));
+    assert_eq!(retention(&[]), Ok(BlockRetention::All));
+    assert_eq!(retention(&["--data-budget="]), Ok(BlockRetention::All));
     let budget = "--data-budget=2 GiB";
-    assert_eq!(retention(&[budget]), Ok(Retention::Bytes(2 << 30)));
+    assert_eq!(retention(&[budget]), Ok(BlockRetention::Bytes(2 << 30)));
     assert_eq!(
         retention(&[budget, "--state-history=all"]),
-        Ok(Retention::All)
+        Ok(BlockRetention::All)
     );
     let both = retention(&[budget, "--history-blocks=5000"]).unwrap_err();
     assert!(both.lines[0].contains("are both set"), "{both}");
@@ -183,7 +187,7 @@ fn all_blocks_are_retained_unless_a_setting_limits_them() {
 }
 
 #[test]
-fn a_development_chain_keeps_more_unless_the_settings_say_otherwise() {
+fn a_development_chain_defaults_to_longer_state_history_and_an_address_index() {
     let kept = |flags: &[&str], is_development| {
         let line = [&["--registry-url=http://registry:9090"], flags].concat();
         let lookups = read(&line).unwrap().lookups;
@@ -192,7 +196,7 @@ fn a_development_chain_keeps_more_unless_the_settings_say_otherwise() {
             lookups.address_index(is_development),
         )
     };
-    let minutes = |count: u64| StateHistory::Time(Duration::from_secs(60 * count));
+    let minutes = |count: u64| StateHistoryRetention::Time(Duration::from_secs(60 * count));
     assert_eq!(kept(&[], false), (minutes(30), false));
     assert_eq!(kept(&[], true), (minutes(24 * 60), true));
     assert_eq!(kept(&["--state-history="], true), kept(&[], true));

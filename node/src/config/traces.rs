@@ -9,9 +9,9 @@ use reqwest::Url;
 #[derive(Clone, Debug)]
 pub struct TraceSettings {
     /// The URL of the OTLP collector.
-    pub endpoint: Url,
+    pub collector_url: Url,
     /// Share of the transactions that are traced, from 0 to 1.
-    pub share: f64,
+    pub sampling_ratio: f64,
 }
 
 /// Settings of traces.
@@ -30,8 +30,8 @@ impl TraceArgs {
     /// Returns the settings, or `None` if tracing is off.
     pub(super) fn settings(self) -> Option<TraceSettings> {
         Some(TraceSettings {
-            endpoint: self.otlp_endpoint?,
-            share: self.trace_share,
+            collector_url: self.otlp_endpoint?,
+            sampling_ratio: self.trace_share,
         })
     }
 }

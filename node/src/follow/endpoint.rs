@@ -7,15 +7,15 @@ use axolotl_common::{Hash, PublicKey};
 use axolotl_gateway::OldEndpoint;
 use axolotl_network::{
     limits::{MAX_SYNC_RESPONSE_BYTES, SYNC_STREAM_TIMEOUT},
-    speed::{ByteCounter, MinSpeed, TooSlow},
+    speed::{ByteCounter, MinSpeed, TransferTooSlow},
 };
 use axolotl_rpc::followers::protocol::{self, METHOD, SyncRequest};
 use axolotl_service::{
     basic_auth,
     http_client::{self, read_body_counting},
-    outbound::Route,
+    outbound::OutboundRoute,
     rpc_access::TokenFile,
-    url_secrets::{self, PrivateUrl, Secrets},
+    url_secrets::{self, RedactedUrl, UrlSecrets},
 };
 use axolotl_shares::{ClientPath, FORWARDED_FOR};
 use borsh::BorshDeserialize;
@@ -43,7 +43,7 @@ pub(crate) enum UpstreamFailure {
     #[error("is unreachable: {why}")]
     Unreachable { why: String },
     #[error("does not answer in time: {0}")]
-    TooSlow(#[from] TooSlow),
+    TooSlow(#[from] TransferTooSlow),
     #[error("answers HTTP {status} ({quote:?})")]
     Status { status: StatusCode, quote: String },
     #[error("answers HTTP {0}; FOLLOW needs the JSON-RPC address of a gateway or node")]
@@ -76,21 +76,21 @@ pub(super) struct RequestLimits {
 }
 
 /// The HTTP client for one upstream.
-pub(super) struct Endpoint {
+pub(super) struct UpstreamClient {
     http: reqwest::Client,
     /// The configured URL, without its credentials.
     url: String,
     credentials: Option<HeaderValue>,
-    token: Option<TokenFile>,
-    route: Route,
-    secrets: Secrets,
+    token_file: Option<TokenFile>,
+    route: OutboundRoute,
+    url_secrets: UrlSecrets,
     /// The peer ID of this follower. A gateway uses it to choose the node that serves the follower.
     follower_peer_id: String,
     /// The total size of all responses to sync requests.
-    pub(super) received_bytes: ByteCounter,
+    pub(super) received_sync_bytes: ByteCounter,
 }
 
-impl fmt::Display for Endpoint {
+impl fmt::Display for UpstreamClient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&url_secrets::shown(&self.url))
     }
@@ -101,34 +101,34 @@ pub(super) fn call(id: usize, method: &str, params: &Value) -> Value {
     json!({ "jsonrpc": "2.0", "id": id, "method": method, "params": params })
 }
 
-impl Endpoint {
+impl UpstreamClient {
     /// Creates an endpoint for each configured upstream. They share one HTTP client.
     pub(super) fn all(
         settings: &FollowSettings,
         follower_peer_id: &str,
     ) -> reqwest::Result<Vec<Self>> {
         let http = settings
-            .outbound
-            .apply(http_client::trusting(settings.trust.clone()))?
+            .proxy_settings
+            .apply(http_client::trusting(settings.tls_trust.clone()))?
             .redirect(Policy::none())
             .tcp_nodelay(true)
             .connect_timeout(CONNECT_TIMEOUT)
             .pool_idle_timeout(IDLE_TIMEOUT)
             .build()?;
 
-        let endpoint = |upstream: &PrivateUrl| {
+        let endpoint = |upstream: &RedactedUrl| {
             let configured_url = upstream.reveal_parts();
             let (url, credentials) = basic_auth::split(configured_url.as_str());
-            let route = settings.outbound.route(configured_url);
+            let route = settings.proxy_settings.route(configured_url);
             Self {
                 http: http.clone(),
                 url,
                 credentials,
-                token: settings.token.clone(),
-                secrets: route.secrets(),
+                token_file: settings.token_file.clone(),
+                url_secrets: route.secrets(),
                 route,
                 follower_peer_id: follower_peer_id.to_owned(),
-                received_bytes: ByteCounter::default(),
+                received_sync_bytes: ByteCounter::default(),
             }
         };
         Ok(settings.upstreams.iter().map(endpoint).collect())
@@ -142,16 +142,16 @@ impl Endpoint {
 
     /// Returns the credentials from the upstream's URL, or else the current token.
     fn authorization(&self) -> Option<HeaderValue> {
-        let token = || Some(self.token.as_ref()?.outgoing()?.header());
+        let token = || Some(self.token_file.as_ref()?.outgoing()?.header());
         self.credentials.clone().or_else(token)
     }
 
     /// Returns the secrets to hide when quoting the upstream's responses. A proxy may echo the
     /// request, including the URL and the token.
-    pub(super) fn current_secrets(&self) -> Secrets {
-        match self.token.as_ref().and_then(TokenFile::outgoing) {
-            Some(token) => self.secrets.clone().with(token.reveal()),
-            None => self.secrets.clone(),
+    pub(super) fn current_secrets(&self) -> UrlSecrets {
+        match self.token_file.as_ref().and_then(TokenFile::outgoing) {
+            Some(token) => self.url_secrets.clone().with(token.reveal()),
+            None => self.url_secrets.clone(),
         }
     }
 
@@ -161,8 +161,8 @@ impl Endpoint {
             http: self.http.clone(),
             url: self.url.clone(),
             authorization: self.authorization(),
-            secrets: self.current_secrets(),
-            route: self.route.clone().into(),
+            secrets_to_redact: self.current_secrets(),
+            proxy_route: self.route.clone().into(),
         }
     }
 
@@ -197,7 +197,7 @@ impl Endpoint {
         }
 
         let unreachable = |error| UpstreamFailure::Unreachable {
-            why: self.secrets.hide(&self.route.failure(&error)),
+            why: self.url_secrets.hide(&self.route.failure(&error)),
         };
         let response = request.send().await.map_err(unreachable)?;
         let status = response.status();
@@ -248,7 +248,7 @@ impl Endpoint {
         let received = ByteCounter::default();
         let transfer = self.post_counting(&call, None, limits, |bytes| {
             received.add(bytes);
-            self.received_bytes.add(bytes);
+            self.received_sync_bytes.add(bytes);
         });
         let body = MinSpeed::floor(period)
             .download(self, &received, transfer)

@@ -5,14 +5,14 @@
 use std::{sync::Arc, time::Duration};
 
 use axolotl_jsonrpc::reasons::NO_UPSTREAM;
-use axolotl_rpc::{Forwarded, MAX_FORWARDED_BYTES, Relayed, RpcError};
+use axolotl_rpc::{ForwardedCalls, MAX_FORWARDED_BYTES, Relayed, RpcError};
 use futures::future::BoxFuture;
 use serde_json::Value;
 use tokio::sync::Semaphore;
 
 use super::{
     Follower,
-    endpoint::{Endpoint, RequestLimits, UpstreamFailure, call},
+    endpoint::{RequestLimits, UpstreamClient, UpstreamFailure, call},
     response,
 };
 
@@ -28,7 +28,7 @@ const BUDGET_BYTES: usize = 2 * MAX_FORWARDED_BYTES;
 const MIN_RESERVED_BYTES: usize = 512 << 10;
 
 /// Forwards calls to the upstreams, within a memory budget for their responses.
-pub(crate) struct Forwarding {
+pub(crate) struct UpstreamForwarder {
     follower: Arc<Follower>,
     /// Short responses have their own budget, so that a transaction never waits behind a listing of
     /// the txpool.
@@ -36,7 +36,7 @@ pub(crate) struct Forwarding {
     long_response_budget: Semaphore,
 }
 
-impl Forwarding {
+impl UpstreamForwarder {
     pub(crate) fn new(follower: Arc<Follower>) -> Self {
         Self {
             follower,
@@ -46,8 +46,8 @@ impl Forwarding {
     }
 
     /// Tries the usable upstreams in order, and returns the answers of the first that responds.
-    async fn ask_any(&self, calls: Forwarded<'_>) -> Result<Vec<Relayed>, RpcError> {
-        let max_response_bytes = calls.max_bytes.min(MAX_FORWARDED_BYTES);
+    async fn ask_any(&self, calls: ForwardedCalls<'_>) -> Result<Vec<Relayed>, RpcError> {
+        let max_response_bytes = calls.max_response_bytes.min(MAX_FORWARDED_BYTES);
         let budget = if max_response_bytes >= MAX_FORWARDED_BYTES / 2 {
             &self.long_response_budget
         } else {
@@ -57,7 +57,7 @@ impl Forwarding {
             .acquire_many(max_response_bytes.max(MIN_RESERVED_BYTES) as u32)
             .await;
 
-        let usable = Vec::from_iter(self.follower.roster.lock().usable());
+        let usable = Vec::from_iter(self.follower.upstream_roster.lock().usable());
         for (position, index) in usable.iter().enumerate() {
             let upstream = &self.follower.upstreams[*index].endpoint;
             let has_fallback = position + 1 < usable.len();
@@ -84,10 +84,10 @@ impl Forwarding {
     }
 }
 
-impl axolotl_rpc::Upstream for Forwarding {
+impl axolotl_rpc::Upstream for UpstreamForwarder {
     fn forward<'a>(
         &'a self,
-        calls: Forwarded<'a>,
+        calls: ForwardedCalls<'a>,
     ) -> BoxFuture<'a, Result<Vec<Relayed>, RpcError>> {
         Box::pin(self.ask_any(calls))
     }
@@ -95,19 +95,23 @@ impl axolotl_rpc::Upstream for Forwarding {
 
 /// Returns one upstream's answer to each call.
 async fn ask(
-    upstream: &Endpoint,
-    calls: &Forwarded<'_>,
+    upstream: &UpstreamClient,
+    calls: &ForwardedCalls<'_>,
     limits: RequestLimits,
 ) -> Result<Vec<Relayed>, UpstreamFailure> {
     let requests = calls
-        .params
+        .params_per_call
         .iter()
         .enumerate()
         .map(|(id, params)| call(id, calls.method, params));
     let batch = Value::from_iter(requests);
-    let is_single = calls.params.len() == 1;
+    let is_single = calls.params_per_call.len() == 1;
     let request = if is_single { &batch[0] } else { &batch };
 
     let body = upstream.post(request, calls.client, limits).await?;
-    response::relayed(&body, calls.params.len(), &upstream.current_secrets())
+    response::relayed(
+        &body,
+        calls.params_per_call.len(),
+        &upstream.current_secrets(),
+    )
 }

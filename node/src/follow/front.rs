@@ -6,9 +6,9 @@ use std::{io, sync::Arc};
 use axolotl_chain::Chain;
 use axolotl_common::head_mark::HeadMark;
 use axolotl_gateway::{
-    Embedded, EmbeddedConfig, EmbeddedMetrics, EmbeddedRequest, LocalNode, OldEndpoint,
+    EmbeddedConfig, EmbeddedGateway, EmbeddedMetrics, EmbeddedRequest, LocalNode, OldEndpoint,
 };
-use axolotl_rpc::{Backend, Front, FrontRequest, StartFront};
+use axolotl_rpc::{Front, FrontBackend, FrontRequest, StartFront};
 use axum::response::Response;
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -17,24 +17,24 @@ use super::Follower;
 use crate::config::Config;
 
 /// The gateway, as the server sees it.
-struct GatewayInFront(Embedded);
+struct EmbeddedGatewayAdapter(EmbeddedGateway);
 
-impl Front for GatewayInFront {
+impl Front for EmbeddedGatewayAdapter {
     fn answer(&self, request: FrontRequest<'_>) -> Option<BoxFuture<'static, Response>> {
         self.0.answer(EmbeddedRequest {
             body: request.body,
             headers: request.headers,
             client: request.client,
             grant: request.grant,
-            node: Arc::new(ServerBehind(request.backend)),
+            node: Arc::new(RpcBackendAdapter(request.backend)),
         })
     }
 }
 
 /// The server, as the gateway sees it.
-struct ServerBehind(Backend);
+struct RpcBackendAdapter(FrontBackend);
 
-impl LocalNode for ServerBehind {
+impl LocalNode for RpcBackendAdapter {
     fn answer(&self, body: Bytes, seen: HeadMark) -> BoxFuture<'static, Response> {
         Box::pin(self.0.clone().answer(body, seen))
     }
@@ -47,38 +47,39 @@ pub(crate) fn front(
     chain: &Chain,
     metrics: EmbeddedMetrics,
 ) -> Option<StartFront> {
-    let settings = config.follow.as_ref()?;
+    let settings = config.follow_settings.as_ref()?;
     let follower = follower?;
     let certificate = config.rpc_tls.as_ref().map(|tls| tls.expiry().clone());
 
     let embedded = EmbeddedConfig {
-        genesis: chain.spec().chain.genesis_hash,
+        genesis_hash: chain.spec().chain.genesis_hash,
         chain_id: chain.spec().chain_id(),
         origin: chain.origin(),
         access: config.rpc_access.clone(),
-        origins: config.rpc_origins.clone(),
+        cors_origins: config.rpc_origins.clone(),
         receipt_delay: settings.receipt_delay,
         waits_for_finality: settings.waits_for_finality,
         history_url: settings.history_url.clone(),
-        trust: settings.trust.clone(),
-        outbound: settings.outbound.clone(),
+        history_tls_trust: settings.tls_trust.clone(),
+        history_proxy: settings.proxy_settings.clone(),
         upstreams: Arc::new(move || usable_upstreams(&follower)),
-        max_answer_bytes: config.rpc_limits.max_response_bytes,
-        max_logs: config.rpc_limits.max_logs,
-        certificate: certificate.unwrap_or_default(),
+        max_history_answer_bytes: config.rpc_limits.max_response_bytes,
+        max_history_logs: config.rpc_limits.max_logs,
+        certificate_expiry: certificate.unwrap_or_default(),
         metrics,
     };
 
     Some(Box::new(move |backend, connections| {
-        let node = Arc::new(ServerBehind(backend));
-        let gateway = Embedded::start(embedded, node, connections).map_err(io::Error::other)?;
-        Ok(Box::new(GatewayInFront(gateway)))
+        let node = Arc::new(RpcBackendAdapter(backend));
+        let gateway =
+            EmbeddedGateway::start(embedded, node, connections).map_err(io::Error::other)?;
+        Ok(Box::new(EmbeddedGatewayAdapter(gateway)))
     }))
 }
 
 /// Returns the upstreams that answer properly, the primary first.
 fn usable_upstreams(follower: &Follower) -> Vec<OldEndpoint> {
-    let usable = Vec::from_iter(follower.roster.lock().usable());
+    let usable = Vec::from_iter(follower.upstream_roster.lock().usable());
     usable
         .into_iter()
         .map(|index| follower.upstreams[index].endpoint.for_old_history())

@@ -13,11 +13,11 @@ use axolotl_common::{
     health::{NoGenesis, Unready},
 };
 use axolotl_engine::sync::SyncMode;
-use axolotl_files::remove_if_there;
+use axolotl_files::remove_if_exists;
 use axolotl_ledger::ChainSpec;
 use axolotl_network::{
     limits::SYNC_TIMEOUT,
-    speed::{MinSpeed, TooSlow},
+    speed::{MinSpeed, TransferTooSlow},
 };
 use axolotl_rpc::followers::protocol::{GenesisPart, SyncRequest};
 use axolotl_service::telemetry::LogThrottle;
@@ -34,7 +34,7 @@ use tokio::{
 
 use super::{
     Follower,
-    endpoint::{Endpoint, UpstreamFailure},
+    endpoint::{UpstreamClient, UpstreamFailure},
 };
 use crate::{admin::Readiness, config::Config};
 
@@ -52,7 +52,7 @@ enum GenesisFetchError {
     #[error(transparent)]
     Upstream(#[from] UpstreamFailure),
     #[error("sends the genesis too slowly: {0}")]
-    TooSlow(#[from] TooSlow),
+    TooSlow(#[from] TransferTooSlow),
     #[error("has no genesis to give; set GENESIS_FILE, or add another upstream")]
     Absent,
     #[error("has a chain that does not begin below TRUSTED_BLOCK")]
@@ -73,7 +73,7 @@ pub(crate) async fn fetch(
     readiness: &watch::Sender<Readiness>,
 ) -> anyhow::Result<GenesisHead> {
     let mut warnings = LogThrottle::default();
-    let check_hash = |hash: Hash| match config.genesis_hash {
+    let check_hash = |hash: Hash| match config.pinned_genesis_hash {
         Some(pinned) if pinned != hash => {
             Err(GenesisFetchError::from(UpstreamFailure::OtherChain(hash)))
         }
@@ -85,7 +85,7 @@ pub(crate) async fn fetch(
     let check_provable = |head: GenesisHead| {
         check_hash(head.document.hash())?;
         let origin = head.document.origin().height();
-        match (config.genesis_hash, config.trusted_block) {
+        match (config.pinned_genesis_hash, config.trusted_block) {
             (None, Some(trusted)) if origin >= trusted.height => {
                 Err(GenesisFetchError::AboveTrusted)
             }
@@ -107,11 +107,11 @@ pub(crate) async fn fetch(
                     download_document(upstream, download, data.path(), max_bytes, min_speed).await;
                 let failure = match downloaded.and_then(check_provable) {
                     Ok(head) => {
-                        block_in_place(|| data.take_genesis(download, &head))?;
-                        remove_if_there(download)?;
+                        block_in_place(|| data.import_genesis(download, &head))?;
+                        remove_if_exists(download)?;
                         return Ok(head);
                     }
-                    Err(GenesisFetchError::Absent) if config.sync != SyncMode::Full => {
+                    Err(GenesisFetchError::Absent) if config.sync_mode != SyncMode::Full => {
                         // A node that may use state sync can start without the genesis accounts.
                         match fetch_summary(upstream, min_speed)
                             .await
@@ -125,7 +125,7 @@ pub(crate) async fn fetch(
                     }
                     Err(failure) => failure,
                 };
-                remove_if_there(download)?;
+                remove_if_exists(download)?;
 
                 // Lower the minimum speed, because the cause may be this node's own connection,
                 // over which no upstream would be faster.
@@ -147,20 +147,22 @@ pub(crate) async fn fetch(
 
 /// Sends a request, whose answer must keep `min_speed` if one is given.
 async fn ask<T: BorshDeserialize>(
-    upstream: &Endpoint,
+    upstream: &UpstreamClient,
     request: SyncRequest,
     min_speed: Option<MinSpeed>,
 ) -> Result<T, GenesisFetchError> {
     let answer = upstream.sync(&request, SYNC_TIMEOUT);
     match min_speed {
-        Some(speed) => Ok(speed.enforce(&upstream.received_bytes, answer).await??),
+        Some(speed) => Ok(speed
+            .enforce(&upstream.received_sync_bytes, answer)
+            .await??),
         None => Ok(answer.await?),
     }
 }
 
 /// Downloads the whole document to `path`, unless it is longer than `max_bytes`.
 async fn download_document(
-    upstream: &Endpoint,
+    upstream: &UpstreamClient,
     path: &Path,
     scratch: &Path,
     max_bytes: u64,
@@ -171,8 +173,11 @@ async fn download_document(
     loop {
         let part: Option<GenesisPart> =
             ask(upstream, SyncRequest::Genesis(offset), min_speed).await?;
-        let GenesisPart { length, bytes } = part
-            .filter(|part| part.length <= max_bytes)
+        let GenesisPart {
+            total_bytes: length,
+            bytes,
+        } = part
+            .filter(|part| part.total_bytes <= max_bytes)
             .ok_or(GenesisFetchError::Absent)?;
 
         block_in_place(|| file.write_all(&bytes))?;
@@ -195,7 +200,7 @@ async fn download_document(
 /// Returns the genesis without its accounts. The genesis hash does not cover the summary's state
 /// root, so the root is checked against the first block, which validators signed.
 async fn fetch_summary(
-    upstream: &Endpoint,
+    upstream: &UpstreamClient,
     min_speed: Option<MinSpeed>,
 ) -> Result<GenesisSummary, GenesisFetchError> {
     let text: Option<Vec<u8>> = ask(upstream, SyncRequest::GenesisSummary, min_speed).await?;

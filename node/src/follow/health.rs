@@ -46,7 +46,7 @@ fn obstacle(
     halt: Option<&ChainHalt>,
 ) -> Option<Unready> {
     let height = chain.head().height();
-    if let Some(signed) = follower.abandonment.record() {
+    if let Some(signed) = follower.timeline_abandonment.record() {
         return Some(Unready::AbandonedTimeline {
             epoch: signed.record.number,
             base: signed.record.base_height,
@@ -54,7 +54,7 @@ fn obstacle(
         });
     }
 
-    let roster = follower.roster.lock();
+    let roster = follower.upstream_roster.lock();
     let Some(announced) = roster.usable().find_map(|index| roster.head_of(index).ok()) else {
         let failures = follower
             .upstreams

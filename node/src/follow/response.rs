@@ -2,7 +2,7 @@
 
 use axolotl_network::speed::max_transferred_bytes;
 use axolotl_rpc::{Relayed, RpcError, followers::protocol};
-use axolotl_service::url_secrets::Secrets;
+use axolotl_service::url_secrets::UrlSecrets;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
@@ -42,7 +42,7 @@ struct ErrorData {
 }
 
 impl<'a> Response<'a> {
-    fn outcome(self, secrets: &Secrets) -> Result<&'a RawValue, UpstreamRpcError> {
+    fn outcome(self, secrets: &UrlSecrets) -> Result<&'a RawValue, UpstreamRpcError> {
         let Some(error) = self.error else {
             return Ok(self.result.unwrap_or(RawValue::NULL));
         };
@@ -60,13 +60,13 @@ impl<'a> Response<'a> {
 }
 
 /// Returns the JSON-RPC error in the response to a failed request, if there is one.
-pub(crate) fn refusal(body: &[u8], secrets: &Secrets) -> Option<UpstreamRpcError> {
+pub(crate) fn refusal(body: &[u8], secrets: &UrlSecrets) -> Option<UpstreamRpcError> {
     let response: Response<'_> = serde_json::from_slice(body).ok()?;
     response.outcome(secrets).err()
 }
 
 /// Returns the Borsh-encoded answer to a sync request.
-pub(crate) fn sync_answer(body: &[u8], secrets: &Secrets) -> Result<Vec<u8>, UpstreamFailure> {
+pub(crate) fn sync_answer(body: &[u8], secrets: &UrlSecrets) -> Result<Vec<u8>, UpstreamFailure> {
     let response: Response<'_> =
         serde_json::from_slice(body).map_err(|_| UpstreamFailure::Malformed)?;
     let result = response
@@ -86,7 +86,7 @@ pub(crate) fn sync_answer(body: &[u8], secrets: &Secrets) -> Result<Vec<u8>, Ups
 pub(crate) fn relayed(
     body: &[u8],
     call_count: usize,
-    secrets: &Secrets,
+    secrets: &UrlSecrets,
 ) -> Result<Vec<Relayed>, UpstreamFailure> {
     let responses = match call_count {
         1 => serde_json::from_slice(body).map(|response| vec![response]),

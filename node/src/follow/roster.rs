@@ -31,7 +31,7 @@ const STRIKE_TTL: Duration = Duration::from_secs(600);
 #[derive(Clone, Debug)]
 struct UpstreamHealth {
     /// The head that the upstream last announced, or why it is unusable.
-    head: Result<Height, UpstreamFailure>,
+    announced_head: Result<Height, UpstreamFailure>,
     /// When the upstream was last seen failing, stalled or doubted.
     last_unhealthy_at: Duration,
     /// The height of a verified block that the upstream has not announced, and since when.
@@ -40,7 +40,7 @@ struct UpstreamHealth {
     /// upstream.
     far_ahead_since: Option<Duration>,
     /// The number of bans for wrong answers. See [`STRIKE_TTL`].
-    strikes: u32,
+    ban_count: u32,
     banned_until: Duration,
 }
 
@@ -57,7 +57,7 @@ impl UpstreamHealth {
 
     /// Returns the announced head, unless the upstream is failing or has stalled.
     fn current_head(&self, now: Duration) -> Option<Height> {
-        self.head
+        self.announced_head
             .as_ref()
             .ok()
             .copied()
@@ -71,47 +71,47 @@ impl UpstreamHealth {
 
 /// The upstreams, indexed by their position in the settings.
 #[derive(Debug)]
-pub(super) struct Roster {
-    entries: Vec<UpstreamHealth>,
-    primary: usize,
+pub(super) struct UpstreamRoster {
+    upstreams: Vec<UpstreamHealth>,
+    primary_index: usize,
 }
 
-impl Roster {
+impl UpstreamRoster {
     pub(super) fn new(count: usize) -> Self {
         let entry = UpstreamHealth {
-            head: Err(UpstreamFailure::NotYetAnswered),
+            announced_head: Err(UpstreamFailure::NotYetAnswered),
             last_unhealthy_at: Duration::ZERO,
             missing_block_since: None,
             far_ahead_since: None,
-            strikes: 0,
+            ban_count: 0,
             banned_until: Duration::ZERO,
         };
         Self {
-            entries: vec![entry; count],
-            primary: 0,
+            upstreams: vec![entry; count],
+            primary_index: 0,
         }
     }
 
     pub(super) fn primary(&self) -> usize {
-        self.primary
+        self.primary_index
     }
 
     /// Returns the head that an upstream last announced, or why the upstream is unusable.
     pub(super) fn head_of(&self, index: usize) -> Result<Height, &UpstreamFailure> {
-        self.entries[index].head.as_ref().copied()
+        self.upstreams[index].announced_head.as_ref().copied()
     }
 
     /// Returns the upstreams that answer properly, the primary first.
     pub(super) fn usable(&self) -> impl Iterator<Item = usize> {
-        let others = (0..self.entries.len()).filter(|index| *index != self.primary);
-        std::iter::once(self.primary)
+        let others = (0..self.upstreams.len()).filter(|index| *index != self.primary_index);
+        std::iter::once(self.primary_index)
             .chain(others)
-            .filter(|index| self.entries[*index].head.is_ok())
+            .filter(|index| self.upstreams[*index].announced_head.is_ok())
     }
 
     /// Returns the remaining time of an upstream's ban, during which it must not be asked.
     pub(super) fn remaining_ban(&self, index: usize, now: Duration) -> Duration {
-        self.entries[index].banned_until.saturating_sub(now)
+        self.upstreams[index].banned_until.saturating_sub(now)
     }
 
     /// Records the outcome of a request for the head. A response that was already in flight does
@@ -122,7 +122,7 @@ impl Roster {
         head: Result<Height, UpstreamFailure>,
         now: Duration,
     ) {
-        let entry = &mut self.entries[index];
+        let entry = &mut self.upstreams[index];
         if now < entry.banned_until {
             return;
         }
@@ -131,38 +131,41 @@ impl Roster {
         entry
             .missing_block_since
             .take_if(|(missing, _)| head.as_ref().is_ok_and(|head| head >= missing));
-        entry.head = head;
+        entry.announced_head = head;
     }
 
     /// Bans an upstream for a wrong answer. Further wrong answers that were already in flight do
     /// not count again.
     pub(super) fn strike(&mut self, index: usize, failure: UpstreamFailure, now: Duration) {
-        let entry = &mut self.entries[index];
+        let entry = &mut self.upstreams[index];
         if now < entry.banned_until {
             return;
         }
 
         if now >= entry.banned_until + STRIKE_TTL {
-            entry.strikes = 0;
+            entry.ban_count = 0;
         }
 
-        let ban = MAX_BAN.min(MIN_BAN * (1 << entry.strikes.min(16)));
+        let ban = MAX_BAN.min(MIN_BAN * (1 << entry.ban_count.min(16)));
         entry.banned_until = now + ban;
-        entry.strikes += 1;
-        entry.head = Err(failure);
+        entry.ban_count += 1;
+        entry.announced_head = Err(failure);
     }
 
     /// Chooses the primary, given this node's head. Returns the new primary if it has changed.
     pub(super) fn review(&mut self, own_head: Height, now: Duration) -> Option<usize> {
         self.update_health(own_head, now);
-        self.primary = self.next_primary(now)?;
-        Some(self.primary)
+        self.primary_index = self.next_primary(now)?;
+        Some(self.primary_index)
     }
 
     /// Records which upstreams lag behind this node's head, and which claim to be far ahead of it.
     fn update_health(&mut self, own_head: Height, now: Duration) {
-        for entry in &mut self.entries {
-            let has_announced_own_head = entry.head.as_ref().is_ok_and(|head| *head >= own_head);
+        for entry in &mut self.upstreams {
+            let has_announced_own_head = entry
+                .announced_head
+                .as_ref()
+                .is_ok_and(|head| *head >= own_head);
             if !has_announced_own_head {
                 entry.missing_block_since.get_or_insert((own_head, now));
             }
@@ -173,12 +176,12 @@ impl Roster {
         // honest upstream loses nothing, because sync still uses it.
         let is_far_ahead = |head: Height| head.0.saturating_sub(own_head.0) > MAX_NEW_BLOCKS;
         let is_caught_up_with_any = self
-            .entries
+            .upstreams
             .iter()
             .filter_map(|entry| entry.current_head(now))
             .any(|head| !is_far_ahead(head));
 
-        for entry in &mut self.entries {
+        for entry in &mut self.upstreams {
             let is_ahead =
                 is_caught_up_with_any && entry.current_head(now).is_some_and(is_far_ahead);
             entry.far_ahead_since = is_ahead.then(|| entry.far_ahead_since.unwrap_or(now));
@@ -190,11 +193,11 @@ impl Roster {
 
     /// Returns the upstream that should replace the primary, if any.
     fn next_primary(&self, now: Duration) -> Option<usize> {
-        let primary = &self.entries[self.primary];
+        let primary = &self.upstreams[self.primary_index];
         let awaits_first_answer =
-            primary.head == Err(UpstreamFailure::NotYetAnswered) && now < STALL_TIMEOUT;
+            primary.announced_head == Err(UpstreamFailure::NotYetAnswered) && now < STALL_TIMEOUT;
         let candidates = self
-            .entries
+            .upstreams
             .iter()
             .enumerate()
             .filter(|(_, entry)| entry.is_healthy(now));
@@ -202,14 +205,15 @@ impl Roster {
         let chosen = if primary.is_healthy(now) || awaits_first_answer {
             // Fail back to an upstream that is listed earlier, once it has proven reliable.
             let is_reliable = |entry: &UpstreamHealth| {
-                let has_clean_record = entry.strikes == 0 || now >= entry.banned_until + STRIKE_TTL;
+                let has_clean_record =
+                    entry.ban_count == 0 || now >= entry.banned_until + STRIKE_TTL;
                 has_clean_record && now - entry.last_unhealthy_at >= FAILBACK_DELAY
             };
             candidates
-                .take_while(|(index, _)| *index < self.primary)
+                .take_while(|(index, _)| *index < self.primary_index)
                 .find(|(_, entry)| is_reliable(entry))
         } else {
-            candidates.min_by_key(|(_, entry)| entry.strikes)
+            candidates.min_by_key(|(_, entry)| entry.ban_count)
         };
         chosen.map(|(index, _)| index)
     }

@@ -13,7 +13,9 @@ use axolotl_chain::{ServedBlock, SnapshotRequest};
 use axolotl_common::{Epoch, Height, PublicKey};
 use axolotl_engine::sync::{ChainDataSource, SourceError, SourceFuture};
 use axolotl_jsonrpc::reasons::BLOCK_NOT_HELD;
-use axolotl_network::{Fault, RequestError, SyncBlock, limits::SYNC_TIMEOUT, speed::ByteCounter};
+use axolotl_network::{
+    PeerFault, RequestError, SyncBlock, limits::SYNC_TIMEOUT, speed::ByteCounter,
+};
 use axolotl_rpc::{
     ErrorKind,
     followers::protocol::{Announcement, SyncRequest},
@@ -24,7 +26,7 @@ use tokio::sync::Semaphore;
 
 use super::{
     Follower,
-    endpoint::{Endpoint, UpstreamFailure},
+    endpoint::{UpstreamClient, UpstreamFailure},
 };
 
 /// The limit on concurrent requests to one upstream, which bounds the memory for its responses. It
@@ -35,11 +37,11 @@ const MAX_CONCURRENT_REQUESTS: usize = 5;
 pub(super) struct UpstreamSource {
     follower: Arc<Follower>,
     /// The upstream's position in the settings.
-    index: usize,
+    upstream_index: usize,
     request_permits: Semaphore,
     /// Whether the upstream has refused a block that it still announces, and has not been banned
     /// for that yet.
-    has_withheld: AtomicBool,
+    has_withheld_block: AtomicBool,
     /// Whether the upstream has delivered a block below the oldest that it announces, and has
     /// refused none since.
     serves_older_blocks: AtomicBool,
@@ -48,7 +50,7 @@ pub(super) struct UpstreamSource {
 pub(super) fn sync_block(served: ServedBlock) -> SyncBlock {
     SyncBlock {
         records: served.epoch_records,
-        block: served.block.into(),
+        encoded_block: served.block.into(),
         proof: served.proof,
     }
 }
@@ -57,25 +59,26 @@ impl UpstreamSource {
     pub(super) fn new(follower: Arc<Follower>, index: usize) -> Self {
         Self {
             follower,
-            index,
+            upstream_index: index,
             request_permits: Semaphore::new(MAX_CONCURRENT_REQUESTS),
-            has_withheld: AtomicBool::new(false),
+            has_withheld_block: AtomicBool::new(false),
             serves_older_blocks: AtomicBool::new(false),
         }
     }
 
-    fn endpoint(&self) -> &Endpoint {
-        &self.follower.upstreams[self.index].endpoint
+    fn endpoint(&self) -> &UpstreamClient {
+        &self.follower.upstreams[self.upstream_index].endpoint
     }
 
     /// Bans the upstream, and wakes its polling task, which withdraws the upstream from sync.
     pub(super) fn strike(&self, failure: UpstreamFailure) {
-        self.follower
-            .roster
-            .lock()
-            .strike(self.index, failure, self.follower.now());
-        self.follower.upstreams[self.index]
-            .standing_changed
+        self.follower.upstream_roster.lock().strike(
+            self.upstream_index,
+            failure,
+            self.follower.now(),
+        );
+        self.follower.upstreams[self.upstream_index]
+            .promoted_or_banned
             .notify_one();
     }
 
@@ -106,8 +109,8 @@ impl UpstreamSource {
         let announced = Announcement::try_from_slice(&answer)
             .map_err(|_| self.handle_failure(UpstreamFailure::Malformed))?;
 
-        if (announced.oldest..=announced.height).contains(&refused) {
-            self.has_withheld.store(true, Ordering::Relaxed);
+        if (announced.oldest_height..=announced.head_height).contains(&refused) {
+            self.has_withheld_block.store(true, Ordering::Relaxed);
         }
         Ok(())
     }
@@ -232,15 +235,15 @@ impl ChainDataSource for UpstreamSource {
     }
 
     fn received_bytes(&self) -> Option<&ByteCounter> {
-        Some(&self.endpoint().received_bytes)
+        Some(&self.endpoint().received_sync_bytes)
     }
 
-    fn charge(&self, fault: Fault) {
+    fn charge(&self, fault: PeerFault) {
         // Sync charges every empty answer, even for a block that the upstream has pruned, so
         // an empty answer leads to a ban only if `examine_refusal` found the block withheld.
-        if fault != Fault::Unanswered {
+        if fault != PeerFault::Unanswered {
             self.strike(UpstreamFailure::Invalid);
-        } else if self.has_withheld.swap(false, Ordering::Relaxed) {
+        } else if self.has_withheld_block.swap(false, Ordering::Relaxed) {
             self.strike(UpstreamFailure::Withheld);
         }
     }

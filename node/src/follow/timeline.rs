@@ -26,33 +26,35 @@ const ABANDONMENT_RECORD: &str = "abandoned";
 
 /// The record that ended this node's timeline, once it is known.
 #[derive(Default)]
-pub(crate) struct Abandonment {
+pub(crate) struct TimelineAbandonment {
     /// A record that owners, offline keys or witnesses back. It is stored on disk, and the node
     /// stops following.
-    proven: OnceLock<Arc<SignedRecord>>,
+    proven_record: OnceLock<Arc<SignedRecord>>,
     /// A record that only the authority signed, whose key may be stolen. The node still follows
     /// other upstreams, and forgets the record when it restarts.
-    alleged: OnceLock<Arc<SignedRecord>>,
+    authority_only_record: OnceLock<Arc<SignedRecord>>,
 }
 
-impl Abandonment {
+impl TimelineAbandonment {
     /// Loads the proven record from the data directory, if one is stored.
     pub(super) fn open(data: &DataDir) -> anyhow::Result<Self> {
         let abandonment = Self::default();
         if let Some(bytes) = data.record(ABANDONMENT_RECORD)? {
             let signed = borsh::from_slice(&bytes)
                 .context("cannot read the record that ended this node's timeline")?;
-            abandonment.proven.get_or_init(|| Arc::new(signed));
+            abandonment.proven_record.get_or_init(|| Arc::new(signed));
         }
         Ok(abandonment)
     }
 
     pub(crate) fn record(&self) -> Option<&Arc<SignedRecord>> {
-        self.proven.get().or(self.alleged.get())
+        self.proven_record
+            .get()
+            .or(self.authority_only_record.get())
     }
 
     pub(super) fn is_proven(&self) -> bool {
-        self.proven.get().is_some()
+        self.proven_record.get().is_some()
     }
 
     /// Returns whether one of an upstream's records contradicts the chain. Remembers the first
@@ -66,16 +68,16 @@ impl Abandonment {
         for signed in records {
             let validation_error = chain
                 .recovery()
-                .with_view(|view| validate_record(view, &signed, None, &WithoutBlocks).err());
+                .with_view(|view| validate_record(view, &signed, None, &BlocklessLedgerStub).err());
             let slot = match validation_error {
                 Some(RecordValidationError::Rejected(RecordRejection::Conflict(_))) => {
                     data.write_record(ABANDONMENT_RECORD, &borsh::to_vec(&signed)?)?;
-                    &self.proven
+                    &self.proven_record
                 }
                 Some(RecordValidationError::Rejected(RecordRejection::Invalid(why)))
                     if why == InvalidRecord::from(ChainRestartFault::ChainHasContinued) =>
                 {
-                    &self.alleged
+                    &self.authority_only_record
                 }
                 _ => continue,
             };
@@ -93,11 +95,11 @@ impl Abandonment {
 }
 
 /// A stand-in for the ledger, to validate a record that comes without a block to execute.
-struct WithoutBlocks;
+struct BlocklessLedgerStub;
 
-impl DraftSignatureChecks for WithoutBlocks {}
+impl DraftSignatureChecks for BlocklessLedgerStub {}
 
-impl AdoptedBlockExecution for WithoutBlocks {
+impl AdoptedBlockExecution for BlocklessLedgerStub {
     type Executed = ();
     type Error = Infallible;
 

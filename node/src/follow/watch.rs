@@ -18,7 +18,7 @@ use tokio::{
 
 use super::{
     Follower,
-    endpoint::{Endpoint, UpstreamFailure},
+    endpoint::{UpstreamClient, UpstreamFailure},
     source::{UpstreamSource, sync_block},
 };
 
@@ -33,22 +33,22 @@ const PRIMARY_INTERVAL: Duration = Duration::from_millis(250);
 const STANDBY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The parts of the node that get what upstreams announce.
-pub(crate) struct Parts {
+pub(crate) struct FollowerComponents {
     pub(crate) chain: Chain,
-    pub(crate) data: Arc<DataDir>,
+    pub(crate) data_dir: Arc<DataDir>,
     pub(crate) sync: SyncHandle,
     pub(crate) sources: ChainDataSources,
     pub(crate) applier: Arc<dyn BlockApplier>,
 }
 
 /// Polls all upstreams until the node stops.
-pub(crate) async fn run(follower: Arc<Follower>, node: Parts) -> anyhow::Result<()> {
+pub(crate) async fn run(follower: Arc<Follower>, node: FollowerComponents) -> anyhow::Result<()> {
     let node = Arc::new(node);
     let poller = |index| UpstreamPoller {
         source: Arc::new(UpstreamSource::new(Arc::clone(&follower), index)),
         follower: &follower,
-        index,
-        node: &node,
+        upstream_index: index,
+        components: &node,
     };
     let pollers = (0..follower.upstreams.len()).map(|index| poller(index).run());
     try_join_all(pollers).await.map(drop)
@@ -57,35 +57,35 @@ pub(crate) async fn run(follower: Arc<Follower>, node: Parts) -> anyhow::Result<
 /// The polling task of one upstream.
 struct UpstreamPoller<'a> {
     follower: &'a Arc<Follower>,
-    index: usize,
+    upstream_index: usize,
     source: Arc<UpstreamSource>,
-    node: &'a Arc<Parts>,
+    components: &'a Arc<FollowerComponents>,
 }
 
 impl UpstreamPoller<'_> {
-    fn endpoint(&self) -> &Endpoint {
-        &self.follower.upstreams[self.index].endpoint
+    fn endpoint(&self) -> &UpstreamClient {
+        &self.follower.upstreams[self.upstream_index].endpoint
     }
 
     async fn run(self) -> anyhow::Result<()> {
-        let standing_changed = &self.follower.upstreams[self.index].standing_changed;
+        let standing_changed = &self.follower.upstreams[self.upstream_index].promoted_or_banned;
         let mut last_logged_failure = Some(UpstreamFailure::NotYetAnswered);
 
         loop {
             let remaining_ban = self
                 .follower
-                .roster
+                .upstream_roster
                 .lock()
-                .remaining_ban(self.index, self.follower.now());
+                .remaining_ban(self.upstream_index, self.follower.now());
             if !remaining_ban.is_zero() {
                 self.publish(None, &mut last_logged_failure);
                 sleep(remaining_ban).await;
             }
 
             let started_at = Instant::now();
-            let height_before = self.node.chain.head().height();
-            let is_primary = self.follower.roster.lock().primary() == self.index;
-            let bytes_before = self.endpoint().received_bytes.total();
+            let height_before = self.components.chain.head().height();
+            let is_primary = self.follower.upstream_roster.lock().primary() == self.upstream_index;
+            let bytes_before = self.endpoint().received_sync_bytes.total();
             let outcome = tokio::select! {
                 outcome = self.poll(is_primary) => outcome?,
                 () = standing_changed.notified() => continue,
@@ -94,16 +94,16 @@ impl UpstreamPoller<'_> {
             // On a slow connection, an announcement can wait behind the upstream's long responses.
             // Reporting the upstream as unavailable would abort those downloads.
             if let Err(UpstreamFailure::TooSlow(too_slow)) = &outcome {
-                let bytes = self.endpoint().received_bytes.total() - bytes_before;
+                let bytes = self.endpoint().received_sync_bytes.total() - bytes_before;
                 let is_connection_busy = MinSpeed::floor(too_slow.period).check(bytes).is_ok();
                 if too_slow.is_silence() && is_connection_busy {
                     continue;
                 }
             }
 
-            let head = outcome.as_ref().map(|(announced, _)| announced.height);
-            self.follower.roster.lock().record_head(
-                self.index,
+            let head = outcome.as_ref().map(|(announced, _)| announced.head_height);
+            self.follower.upstream_roster.lock().record_head(
+                self.upstream_index,
                 head.map_err(UpstreamFailure::clone),
                 self.follower.now(),
             );
@@ -114,7 +114,7 @@ impl UpstreamPoller<'_> {
 
             // After a poll whose blocks advanced the chain, poll again at once.
             let brought_blocks = matches!(outcome, Ok((_, true)));
-            if brought_blocks && self.node.chain.head().height() > height_before {
+            if brought_blocks && self.components.chain.head().height() > height_before {
                 continue;
             }
 
@@ -136,7 +136,7 @@ impl UpstreamPoller<'_> {
         &self,
         is_primary: bool,
     ) -> anyhow::Result<Result<(Announcement, bool), UpstreamFailure>> {
-        if self.follower.abandonment.is_proven() {
+        if self.follower.timeline_abandonment.is_proven() {
             return Ok(Err(UpstreamFailure::OtherTimeline));
         }
 
@@ -154,7 +154,7 @@ impl UpstreamPoller<'_> {
         };
         self.correct_oldest_block(&mut announced).await;
 
-        let timeline = std::mem::take(&mut announced.timeline);
+        let timeline = std::mem::take(&mut announced.timeline_records);
         let blocks = std::mem::take(&mut announced.blocks);
         let has_blocks = !blocks.is_empty();
         if timeline.is_empty() && !has_blocks {
@@ -162,11 +162,11 @@ impl UpstreamPoller<'_> {
         }
 
         let follower = Arc::clone(self.follower);
-        let node = Arc::clone(self.node);
+        let node = Arc::clone(self.components);
         let apply = move || -> anyhow::Result<Result<(), UpstreamFailure>> {
             if follower
-                .abandonment
-                .examine(&node.chain, &node.data, timeline)?
+                .timeline_abandonment
+                .examine(&node.chain, &node.data_dir, timeline)?
             {
                 return Ok(Err(UpstreamFailure::OtherTimeline));
             }
@@ -196,29 +196,37 @@ impl UpstreamPoller<'_> {
     /// Lowers the announced oldest block to the one that this node needs next, if the upstream
     /// delivers that block all the same. Sync would otherwise never ask for it.
     async fn correct_oldest_block(&self, announced: &mut Announcement) {
-        let chain = &self.node.chain;
+        let chain = &self.components.chain;
         let next = chain.head().height().next();
 
         // A node without blocks loses nothing by state sync, which is faster.
         let has_blocks = next > chain.origin().first_block();
-        if has_blocks && next < announced.oldest && self.source.serves_older_block(next).await {
-            announced.oldest = next;
+        if has_blocks
+            && next < announced.oldest_height
+            && self.source.serves_older_block(next).await
+        {
+            announced.oldest_height = next;
         }
     }
 
     /// Requests the upstream's announcement, and checks its chain and its size.
     async fn ask(&self, is_primary: bool) -> Result<Announcement, UpstreamFailure> {
-        let chain = &self.node.chain;
+        let chain = &self.components.chain;
         let head = chain.head();
 
         // The first request must not be a long poll, or the node would be unready for seconds on an
         // idle chain.
-        let last_announced = self.follower.roster.lock().head_of(self.index).ok();
+        let last_announced = self
+            .follower
+            .upstream_roster
+            .lock()
+            .head_of(self.upstream_index)
+            .ok();
         let has_answered = last_announced.is_some();
 
         // Do not ask for blocks that sync is fetching: they would be downloaded twice.
-        let is_left_to_sync =
-            last_announced > Some(head.height()) && self.node.sync.status().borrow().is_syncing;
+        let is_left_to_sync = last_announced > Some(head.height())
+            && self.components.sync.status().borrow().is_syncing;
         let wants_blocks = is_primary && has_answered && !is_left_to_sync && !chain.lacks_state();
 
         let request = SyncRequest::Head {
@@ -238,11 +246,11 @@ impl UpstreamPoller<'_> {
         } else {
             0
         };
-        let is_too_large =
-            announced.blocks.len() > max_blocks || announced.timeline.len() > MAX_TIMELINE_RECORDS;
+        let is_too_large = announced.blocks.len() > max_blocks
+            || announced.timeline_records.len() > MAX_TIMELINE_RECORDS;
 
-        if announced.genesis != chain.spec().chain.genesis_hash {
-            Err(UpstreamFailure::OtherChain(announced.genesis))
+        if announced.genesis_hash != chain.spec().chain.genesis_hash {
+            Err(UpstreamFailure::OtherChain(announced.genesis_hash))
         } else if is_too_large {
             Err(UpstreamFailure::TooLarge)
         } else {
@@ -260,10 +268,10 @@ impl UpstreamPoller<'_> {
         let follower = self.follower;
         let upstream = self.endpoint();
         let key = upstream.key();
-        let own_head = self.node.chain.head().height();
+        let own_head = self.components.chain.head().height();
 
-        let mut roster = follower.roster.lock();
-        let failure = roster.head_of(self.index).err().cloned();
+        let mut roster = follower.upstream_roster.lock();
+        let failure = roster.head_of(self.upstream_index).err().cloned();
         let new_primary = roster.review(own_head, follower.now());
         drop(roster);
 
@@ -271,16 +279,18 @@ impl UpstreamPoller<'_> {
         let offer = UpstreamOffer {
             source: Arc::clone(&self.source) as _,
             oldest_block_and_current_epoch: announced
-                .map(|announced| (announced.oldest, announced.epoch)),
+                .map(|announced| (announced.oldest_height, announced.epoch)),
         };
-        self.node.sources.set_upstream(key, offer);
+        self.components.sources.set_upstream(key, offer);
         match announced {
             Some(announced) => {
-                self.node
-                    .sync
-                    .report_peer_heights(key, announced.height, announced.oldest);
+                self.components.sync.report_peer_heights(
+                    key,
+                    announced.head_height,
+                    announced.oldest_height,
+                );
             }
-            None => self.node.sync.report_peer_disconnected(key),
+            None => self.components.sync.report_peer_disconnected(key),
         }
 
         // Log only when the kind of failure changes. The upstream controls the text, and could
@@ -296,7 +306,7 @@ impl UpstreamPoller<'_> {
 
         if let Some(primary) = new_primary.map(|index| &follower.upstreams[index]) {
             tracing::info!(upstream = %primary.endpoint, "failing over to this upstream");
-            primary.standing_changed.notify_one();
+            primary.promoted_or_banned.notify_one();
         }
     }
 }

@@ -4,22 +4,24 @@ use super::*;
 
 const HEAD: Height = Height(50_000);
 
-fn open(dir: &Path, retention: Retention) -> History {
-    History::open(retention, Arc::new(DataDir::open(dir).unwrap())).0
+fn open(dir: &Path, retention: BlockRetention) -> HistoryRetention {
+    HistoryRetention::open(retention, Arc::new(DataDir::open(dir).unwrap())).0
 }
 
 #[test]
-fn a_full_copy_promise_survives_restarts_other_settings_and_damage() {
+fn a_promise_to_keep_all_blocks_survives_restarts_retention_settings_and_damage() {
     let dir = tempfile::tempdir().unwrap();
-    let limited = open(dir.path(), Retention::Blocks(2_000));
+    let limited = open(dir.path(), BlockRetention::Blocks(2_000));
     assert_eq!(limited.floor(Origin::ZERO, HEAD), Height(48_000));
     assert_eq!(limited.report(false), None, "it cannot be a full copy");
     drop(limited);
 
-    open(dir.path(), Retention::Bytes(1)).promise().unwrap();
-    for retention in [Retention::Bytes(1), Retention::Blocks(2_000)] {
+    open(dir.path(), BlockRetention::Bytes(1))
+        .promise()
+        .unwrap();
+    for retention in [BlockRetention::Bytes(1), BlockRetention::Blocks(2_000)] {
         let history = open(dir.path(), retention);
-        assert_eq!(history.retention(), Retention::All);
+        assert_eq!(history.retention(), BlockRetention::All);
         assert_eq!(history.floor(Origin::ZERO, HEAD), Height(1));
         assert!(history.report(false).unwrap().keeps_every_block);
     }
@@ -27,13 +29,13 @@ fn a_full_copy_promise_survives_restarts_other_settings_and_damage() {
     let record = dir.path().join("records").join(FULL_COPY_RECORD);
     assert!(record.exists());
     fs::write(record, "damaged").unwrap();
-    assert!(open(dir.path(), Retention::Bytes(1)).is_full_copy());
+    assert!(open(dir.path(), BlockRetention::Bytes(1)).is_full_copy());
 }
 
 #[test]
 fn a_node_backfills_while_its_budget_has_room() {
     let dir = tempfile::tempdir().unwrap();
-    let history = open(dir.path(), Retention::Bytes(1 << 20));
+    let history = open(dir.path(), BlockRetention::Bytes(1 << 20));
     assert_eq!(history.floor(Origin::ZERO, HEAD), Height(1));
     fs::write(dir.path().join("filler"), vec![0; 800 << 10]).unwrap();
     history.measure();

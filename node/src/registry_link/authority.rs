@@ -14,19 +14,19 @@ use axolotl_common::{
 };
 use tokio::sync::watch;
 
-use super::CallError;
+use super::RegistryCallError;
 
 /// The authority that this node obeys: the one with the highest generation that the node has seen,
 /// in a directive or in an epoch record of its chain. Clones share the mandate.
 #[derive(Clone, Debug)]
 pub struct ObeyedAuthority {
     chain: ChainRef,
-    authorities: GenesisAuthorities,
+    genesis_authorities: GenesisAuthorities,
     /// The authority under which the node last accepted a directive.
     mandate: watch::Sender<LastObeyedAuthority>,
     /// The chain's head, which shows the authority of the epoch records. A node that missed the
     /// directives, or joined later, learns of the authority there. The chain stores it durably.
-    heads: Option<watch::Receiver<Arc<Head>>>,
+    chain_head: Option<watch::Receiver<Arc<Head>>>,
 }
 
 impl ObeyedAuthority {
@@ -46,16 +46,16 @@ impl ObeyedAuthority {
         authorities.first_authority_key?;
         Some(Self {
             chain,
-            authorities,
+            genesis_authorities: authorities,
             mandate: watch::Sender::new(mandate),
-            heads: None,
+            chain_head: None,
         })
     }
 
     /// Follows the chain's head, to also reject authorities that the epoch records have replaced.
     pub fn following(self, heads: watch::Receiver<Arc<Head>>) -> Self {
         Self {
-            heads: Some(heads),
+            chain_head: Some(heads),
             ..self
         }
     }
@@ -66,7 +66,7 @@ impl ObeyedAuthority {
     }
 
     fn head(&self) -> Option<Arc<Head>> {
-        Some(Arc::clone(&self.heads.as_ref()?.borrow()))
+        Some(Arc::clone(&self.chain_head.as_ref()?.borrow()))
     }
 
     /// Returns the lowest generation that this node obeys.
@@ -114,9 +114,9 @@ impl ObeyedAuthority {
 
         let head = self.head();
         let owners = head.as_ref().and_then(|head| head.validators.ownership());
-        let authority = self
-            .authorities
-            .appointed_authority(&self.chain, owners, appointment)?;
+        let authority =
+            self.genesis_authorities
+                .appointed_authority(&self.chain, owners, appointment)?;
 
         let permanent_mandate = LastObeyedAuthority {
             authority_generation: authority.generation,
@@ -145,14 +145,17 @@ impl ObeyedAuthority {
 
         let authority = follow_owners(
             &self.chain,
-            &self.authorities,
+            &self.genesis_authorities,
             &head.validators,
             &directive.owner_change_records,
         )
         .into_iter()
         .find_map(|owners| {
-            self.authorities
-                .appointed_authority(&self.chain, Some(owners), Some(appointment))
+            self.genesis_authorities.appointed_authority(
+                &self.chain,
+                Some(owners),
+                Some(appointment),
+            )
         })?;
         (authority.generation >= head.authority_generation).then_some(authority)
     }
@@ -160,7 +163,7 @@ impl ObeyedAuthority {
     /// Waits until a new epoch, or its first block, makes this node obey the authority that
     /// `appointment` names.
     pub(super) async fn wait_until_obeyed(&self, appointment: Option<&Appointment>) {
-        let mut heads = self.heads.clone();
+        let mut heads = self.chain_head.clone();
         let mut last_checked = None;
         while let Some(heads) = &mut heads {
             let epoch = heads.borrow_and_update().validators.epoch();
@@ -185,9 +188,11 @@ impl ObeyedAuthority {
     /// Returns whether the authority is forbidden to stop `node`. That is so for a validator on a
     /// chain with offline keys or owners.
     pub(super) fn cannot_stop(&self, node: &PublicKey) -> bool {
-        self.heads
-            .as_ref()
-            .is_some_and(|heads| !self.authorities.may_stop(node, &heads.borrow().validators))
+        self.chain_head.as_ref().is_some_and(|heads| {
+            !self
+                .genesis_authorities
+                .may_stop(node, &heads.borrow().validators)
+        })
     }
 
     /// Returns whether the authority has signed `hold`, an order not to vote, for the process that
@@ -209,9 +214,9 @@ impl ObeyedAuthority {
         &self,
         caller: PublicKey,
         request: &RegisterRequest,
-        error: &CallError,
+        error: &RegistryCallError,
     ) -> bool {
-        let CallError::Refused(problem) = error else {
+        let RegistryCallError::Refused(problem) = error else {
             return false;
         };
         let problem: &Problem = problem;

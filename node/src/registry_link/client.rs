@@ -26,10 +26,10 @@ use axolotl_common::{
 };
 use axolotl_network::speed::{ByteCounter, MinSpeed};
 use axolotl_service::{
-    http_client::{Trust, read_body_counting, root_cause, trusting},
-    registry_urls::{InvalidUrl, RegistryUrls, Retry, SendError},
+    http_client::{TlsTrust, read_body_counting, root_cause, trusting},
+    registry_urls::{InvalidUrl, RegistrySendError, RegistryUrls, ReplicaRetryPolicy},
     request_id::REQUEST_ID_HEADER,
-    url_secrets::PrivateUrl,
+    url_secrets::RedactedUrl,
     user_file,
 };
 use axolotl_storage::genesis_file::GenesisSummary;
@@ -55,7 +55,7 @@ const NEXT_CA_FILE: &str = "next-ca.pem";
 
 /// Why a call to the registry failed.
 #[derive(Clone, Debug, thiserror::Error)]
-pub enum CallError {
+pub enum RegistryCallError {
     /// The registry answered, and refused.
     #[error("the registry refused the request ({}): {}", .0.status, .0.detail)]
     Refused(Box<Problem>),
@@ -85,7 +85,7 @@ pub enum CallError {
     TooLong(usize),
 }
 
-impl CallError {
+impl RegistryCallError {
     pub(super) fn unreadable(error: &impl std::fmt::Display) -> Self {
         Self::Unreadable {
             detail: error.to_string(),
@@ -127,7 +127,7 @@ impl CallError {
 
     /// Returns whether the requested label belongs to another key, whose node does not count as
     /// failed yet.
-    pub fn label_taken(&self) -> bool {
+    pub fn is_label_taken(&self) -> bool {
         matches!(self, Self::Refused(problem) if problem.type_uri == problem::LABEL_TAKEN)
     }
 
@@ -137,19 +137,19 @@ impl CallError {
     }
 }
 
-impl From<SendError> for CallError {
-    fn from(error: SendError) -> Self {
+impl From<RegistrySendError> for RegistryCallError {
+    fn from(error: RegistrySendError) -> Self {
         match error {
-            SendError::Http(error) => unreachable(&error),
-            SendError::Late => Self::Late,
-            SendError::NoReplica(ref faults)
+            RegistrySendError::Http(error) => unreachable(&error),
+            RegistrySendError::Late => Self::Late,
+            RegistrySendError::NoReplica(ref faults)
                 if faults.iter().any(|fault| fault.status.is_some()) =>
             {
                 Self::Unavailable {
                     detail: error.to_string(),
                 }
             }
-            SendError::Dns(_) | SendError::NoReplica(_) => Self::Unreachable {
+            RegistrySendError::Dns(_) | RegistrySendError::NoReplica(_) => Self::Unreachable {
                 detail: error.to_string(),
             },
         }
@@ -158,7 +158,7 @@ impl From<SendError> for CallError {
 
 /// Why a [`RegistryClient`] cannot be created.
 #[derive(Clone, Debug, thiserror::Error)]
-pub enum ClientError {
+pub enum RegistryClientSetupError {
     /// Not an address of a registry.
     #[error("REGISTRY_URL: {0}")]
     Url(#[from] InvalidUrl),
@@ -169,7 +169,7 @@ pub enum ClientError {
 
 /// Why the join token cannot be read.
 #[derive(Debug, thiserror::Error)]
-enum TokenFault {
+enum JoinTokenFault {
     #[error(transparent)]
     File(#[from] io::Error),
     #[error(transparent)]
@@ -177,28 +177,28 @@ enum TokenFault {
 }
 
 /// A request before it is signed.
-struct Call<'a> {
+struct UnsignedRegistryCall<'a> {
     method: Method,
     path: &'a str,
     body: Option<Bytes>,
     /// A token whose possession the request proves.
-    token: Option<Token>,
-    retry: Retry,
+    token_to_prove: Option<Token>,
+    retry: ReplicaRetryPolicy,
 }
 
-impl<'a> Call<'a> {
+impl<'a> UnsignedRegistryCall<'a> {
     fn get(path: &'a str) -> Self {
         Self {
             method: Method::GET,
             path,
             body: None,
-            token: None,
-            retry: Retry::OtherUrls,
+            token_to_prove: None,
+            retry: ReplicaRetryPolicy::OtherUrls,
         }
     }
 
-    fn post(path: &'a str, body: &impl Serialize) -> Result<Self, CallError> {
-        let body = serde_json::to_vec(body).map_err(|e| CallError::unreadable(&e))?;
+    fn post(path: &'a str, body: &impl Serialize) -> Result<Self, RegistryCallError> {
+        let body = serde_json::to_vec(body).map_err(|e| RegistryCallError::unreadable(&e))?;
         Ok(Self {
             method: Method::POST,
             body: Some(body.into()),
@@ -207,7 +207,7 @@ impl<'a> Call<'a> {
     }
 }
 
-struct Inner {
+struct RegistryClientInner {
     http: reqwest::Client,
     /// The registry that calls go to. It changes with the node's settings file.
     urls: watch::Sender<RegistryUrls>,
@@ -217,13 +217,13 @@ struct Inner {
     /// progress, because the registry accepts counters only in increasing order.
     anti_replay_counter: Mutex<u64>,
     /// Why the last registration or heartbeat failed. An accepted heartbeat clears it.
-    presence_failure: parking_lot::Mutex<Option<String>>,
+    last_presence_failure: parking_lot::Mutex<Option<String>>,
 }
 
 /// Calls one registry on behalf of one key. Clones are cheap, and share the anti-replay counter and
 /// the choice of replica.
 #[derive(Clone)]
-pub struct RegistryClient(Arc<Inner>);
+pub struct RegistryClient(Arc<RegistryClientInner>);
 
 fn wall_ms() -> u64 {
     SystemTime::now()
@@ -231,16 +231,16 @@ fn wall_ms() -> u64 {
         .map_or(0, |since| since.as_millis() as u64)
 }
 
-fn unreachable(error: &reqwest::Error) -> CallError {
+fn unreachable(error: &reqwest::Error) -> RegistryCallError {
     let mut text = root_cause(error);
     if let Some(url) = error.url() {
         text = format!("{}: {text}", url.origin().ascii_serialization());
     }
-    CallError::Unreachable { detail: text }
+    RegistryCallError::Unreachable { detail: text }
 }
 
 /// Reads the join token from `file`. Returns `None` if no file is given.
-fn read_token(file: Option<&Path>) -> Result<Option<Token>, TokenFault> {
+fn read_token(file: Option<&Path>) -> Result<Option<Token>, JoinTokenFault> {
     let Some(file) = file else {
         return Ok(None);
     };
@@ -250,17 +250,17 @@ fn read_token(file: Option<&Path>) -> Result<Option<Token>, TokenFault> {
 
 /// Returns the CAs to trust: the CA that the join token names, and the one in [`NEXT_CA_FILE`] if
 /// that file exists.
-fn trust_from_token_file(token_file: &Path) -> Option<Trust> {
+fn trust_from_token_file(token_file: &Path) -> Option<TlsTrust> {
     let ca = read_token(Some(token_file)).ok()??.ca()?;
-    let current = Trust::Registry(Arc::new(move || Some(ca)));
+    let current = TlsTrust::Registry(Arc::new(move || Some(ca)));
 
     let next_ca_file = token_file.with_file_name(NEXT_CA_FILE);
     if !next_ca_file.exists() {
         return Some(current);
     }
 
-    match Trust::from_file(&next_ca_file, |_| None) {
-        Ok(next) => Some(Trust::Either(Arc::new([current, next.for_registry()]))),
+    match TlsTrust::from_file(&next_ca_file, |_| None) {
+        Ok(next) => Some(TlsTrust::Either(Arc::new([current, next.for_registry()]))),
         Err(fault) => {
             tracing::warn!("the registry's next CA is not trusted: {fault}");
             Some(current)
@@ -282,13 +282,13 @@ impl RegistryClient {
         urls: &str,
         key: KeyPair,
         join_token_file: Option<PathBuf>,
-    ) -> Result<Self, ClientError> {
+    ) -> Result<Self, RegistryClientSetupError> {
         let urls = watch::Sender::new(urls.parse()?);
 
         let token_file = join_token_file.clone();
-        let trust = Trust::System.reloaded_by(move || match &token_file {
+        let trust = TlsTrust::System.reloaded_by(move || match &token_file {
             Some(file) => trust_from_token_file(file),
-            None => Trust::system_bundle_now(),
+            None => TlsTrust::system_bundle_now(),
         });
         let http = trusting(trust)
             .connect_timeout(CALL_TIMEOUT)
@@ -296,15 +296,15 @@ impl RegistryClient {
             .redirect(reqwest::redirect::Policy::none())
             .user_agent(concat!("axolotl/", env!("CARGO_PKG_VERSION")))
             .build()
-            .map_err(|e| ClientError::Setup(Arc::new(e)))?;
+            .map_err(|e| RegistryClientSetupError::Setup(Arc::new(e)))?;
 
-        Ok(Self(Arc::new(Inner {
+        Ok(Self(Arc::new(RegistryClientInner {
             http,
             urls,
             key,
             join_token_file,
             anti_replay_counter: Mutex::new(0),
-            presence_failure: parking_lot::Mutex::default(),
+            last_presence_failure: parking_lot::Mutex::default(),
         })))
     }
 
@@ -324,7 +324,7 @@ impl RegistryClient {
     }
 
     /// Resolves once calls go to another replica than `url`, or to another registry.
-    pub(super) async fn switched_from(&self, url: &PrivateUrl) {
+    pub(super) async fn switched_from(&self, url: &RedactedUrl) {
         let mut registries = self.0.urls.subscribe();
         loop {
             let urls = registries.borrow_and_update().clone();
@@ -338,11 +338,16 @@ impl RegistryClient {
 
     /// Builds a signed request to one replica. Each attempt gets a new counter and signature,
     /// because the registry may have recorded the counter of an earlier attempt.
-    fn request(&self, url: &str, call: &Call<'_>, counter: &mut u64) -> RequestBuilder {
+    fn request(
+        &self,
+        url: &str,
+        call: &UnsignedRegistryCall<'_>,
+        counter: &mut u64,
+    ) -> RequestBuilder {
         let now_ms = wall_ms();
         *counter = (*counter + 1).max(now_ms);
 
-        let Call { method, path, .. } = call;
+        let UnsignedRegistryCall { method, path, .. } = call;
         let body = call.body.as_deref().unwrap_or_default();
         let key = &self.0.key;
         let signature = RequestSignature::new(key, method.as_str(), path, body, now_ms, *counter);
@@ -351,7 +356,7 @@ impl RegistryClient {
         for (name, value) in signature.headers() {
             request = request.header(name, value);
         }
-        if let Some(token) = &call.token {
+        if let Some(token) = &call.token_to_prove {
             request = request.header(HEADER_TOKEN, token.prove(&signature).to_string());
         }
         if let Some(body) = &call.body {
@@ -364,7 +369,10 @@ impl RegistryClient {
 
     /// Sends a call whose anti-replay counter the registry checks. Returns the replica's URL and
     /// the response as soon as the headers have arrived.
-    async fn send_counted(&self, call: Call<'_>) -> Result<(PrivateUrl, Response), CallError> {
+    async fn send_counted(
+        &self,
+        call: UnsignedRegistryCall<'_>,
+    ) -> Result<(RedactedUrl, Response), RegistryCallError> {
         let mut counter = self.0.anti_replay_counter.lock().await;
         let urls = self.urls();
         let request = |url: &str| self.request(url, &call, &mut counter);
@@ -375,7 +383,7 @@ impl RegistryClient {
         Ok((url.clone(), require_success(response).await?))
     }
 
-    async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, CallError> {
+    async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, RegistryCallError> {
         read_json(self.open(path).await?).await
     }
 
@@ -383,8 +391,8 @@ impl RegistryClient {
     ///
     /// The call is signed, because a registry may restrict reads to nodes and token holders. The
     /// registry does not check its anti-replay counter, so it need not wait for other calls.
-    pub(super) async fn open(&self, path: &str) -> Result<Response, CallError> {
-        let call = Call::get(path);
+    pub(super) async fn open(&self, path: &str) -> Result<Response, RegistryCallError> {
+        let call = UnsignedRegistryCall::get(path);
         let request = |url: &str| self.request(url, &call, &mut 0);
         let (_, response) = self.urls().send(call.retry, CALL_TIMEOUT, request).await?;
         require_success(response).await
@@ -396,9 +404,9 @@ impl RegistryClient {
         &self,
         reader: ProcessId,
         request: &[u8],
-    ) -> Result<Vec<u8>, CallError> {
+    ) -> Result<Vec<u8>, RegistryCallError> {
         let path = format!("/history/readers/{reader}?request={}", hex::encode(request));
-        let call = Call::get(&path);
+        let call = UnsignedRegistryCall::get(&path);
         let request = |url: &str| self.request(url, &call, &mut 0);
         let (_, response) = self
             .urls()
@@ -409,7 +417,10 @@ impl RegistryClient {
         read_body(response, MAX_HISTORY_ANSWER_BYTES, HISTORY_READER_TIMEOUT).await
     }
 
-    async fn post<T: DeserializeOwned>(&self, call: Call<'_>) -> Result<T, CallError> {
+    async fn post<T: DeserializeOwned>(
+        &self,
+        call: UnsignedRegistryCall<'_>,
+    ) -> Result<T, RegistryCallError> {
         let (_, response) = self.send_counted(call).await?;
         read_json(response).await
     }
@@ -417,18 +428,26 @@ impl RegistryClient {
     /// Registers the node.
     ///
     /// # Errors
-    /// See [`CallError`].
-    pub async fn register(&self, request: &RegisterRequest) -> Result<RegisterResponse, CallError> {
+    /// See [`RegistryCallError`].
+    pub async fn register(
+        &self,
+        request: &RegisterRequest,
+    ) -> Result<RegisterResponse, RegistryCallError> {
         let (token, token_fault) = match read_token(self.0.join_token_file.as_deref()) {
             Ok(token) => (token, None),
             Err(fault) => (None, Some(fault)),
         };
-        let call = Call::post("/register", request)?;
-        let mut answer = self.post(Call { token, ..call }).await;
+        let call = UnsignedRegistryCall::post("/register", request)?;
+        let mut answer = self
+            .post(UnsignedRegistryCall {
+                token_to_prove: token,
+                ..call
+            })
+            .await;
 
         // Only a key that the registry does not know needs the token, so report an unreadable token
         // file only if the registry asks for a token.
-        if let (Err(CallError::Refused(problem)), Some(fault)) = (&mut answer, token_fault)
+        if let (Err(RegistryCallError::Refused(problem)), Some(fault)) = (&mut answer, token_fault)
             && problem.type_uri == problem::JOIN_TOKEN
         {
             let file = self.0.join_token_file.as_deref().unwrap_or(Path::new(""));
@@ -440,7 +459,7 @@ impl RegistryClient {
         }
 
         if let Err(error) = &answer {
-            *self.0.presence_failure.lock() = Some(error.to_string());
+            *self.0.last_presence_failure.lock() = Some(error.to_string());
         }
         answer
     }
@@ -448,20 +467,22 @@ impl RegistryClient {
     /// Sends a heartbeat.
     ///
     /// # Errors
-    /// See [`CallError`].
-    pub async fn heartbeat(&self, beat: &Heartbeat) -> Result<HealthResponse, CallError> {
-        let answer = self.post(Call::post("/health", beat)?).await;
-        *self.0.presence_failure.lock() = answer.as_ref().err().map(ToString::to_string);
+    /// See [`RegistryCallError`].
+    pub async fn heartbeat(&self, beat: &Heartbeat) -> Result<HealthResponse, RegistryCallError> {
+        let answer = self
+            .post(UnsignedRegistryCall::post("/health", beat)?)
+            .await;
+        *self.0.last_presence_failure.lock() = answer.as_ref().err().map(ToString::to_string);
         answer
     }
 
     /// Returns why the registry does not get this node's heartbeats.
     pub(super) fn presence_failure(&self) -> Option<String> {
-        self.0.presence_failure.lock().clone()
+        self.0.last_presence_failure.lock().clone()
     }
 
     /// Returns the state of the whole network.
-    pub(super) async fn status(&self) -> Result<StatusResponse, CallError> {
+    pub(super) async fn status(&self) -> Result<StatusResponse, RegistryCallError> {
         self.get("/status").await
     }
 
@@ -472,14 +493,17 @@ impl RegistryClient {
     /// key.
     pub(super) async fn frontier_after(
         &self,
-        error: &CallError,
+        error: &RegistryCallError,
         request: FrontierRequest,
     ) -> Option<FrontierResponse> {
         if !error.is_response() {
             return None;
         }
 
-        let answer = async { self.post(Call::post("/frontier", &request)?).await };
+        let answer = async {
+            self.post(UnsignedRegistryCall::post("/frontier", &request)?)
+                .await
+        };
         answer
             .await
             .inspect_err(|error| tracing::debug!(%error, "the registry shows no frontier"))
@@ -489,21 +513,23 @@ impl RegistryClient {
     /// Returns the nodes that the registry considers alive.
     ///
     /// # Errors
-    /// See [`CallError`].
-    pub async fn discover(&self) -> Result<DiscoverResponse, CallError> {
+    /// See [`RegistryCallError`].
+    pub async fn discover(&self) -> Result<DiscoverResponse, RegistryCallError> {
         self.get("/discover").await
     }
 
     /// Returns the genesis document, or `None` while the registry is still forming it.
     ///
     /// # Errors
-    /// See [`CallError`].
-    pub async fn genesis(&self) -> Result<Option<GenesisDocument>, CallError> {
+    /// See [`RegistryCallError`].
+    pub async fn genesis(&self) -> Result<Option<GenesisDocument>, RegistryCallError> {
         match self.get::<serde_json::Value>("/genesis").await {
             Ok(value) => GenesisDocument::from_value(value)
                 .map(Some)
-                .map_err(|e: GenesisError| CallError::unreadable(&e)),
-            Err(CallError::Refused(refusal)) if refusal.type_uri == problem::FORMING => Ok(None),
+                .map_err(|e: GenesisError| RegistryCallError::unreadable(&e)),
+            Err(RegistryCallError::Refused(refusal)) if refusal.type_uri == problem::FORMING => {
+                Ok(None)
+            }
             Err(error) => Err(error),
         }
     }
@@ -511,53 +537,63 @@ impl RegistryClient {
     /// Returns the summary of a large genesis, which omits the accounts. It is not verified here.
     ///
     /// # Errors
-    /// See [`CallError`].
-    pub async fn genesis_summary(&self) -> Result<GenesisSummary, CallError> {
+    /// See [`RegistryCallError`].
+    pub async fn genesis_summary(&self) -> Result<GenesisSummary, RegistryCallError> {
         self.get("/genesis/summary").await
     }
 
     /// Returns every epoch record.
     ///
     /// # Errors
-    /// See [`CallError`].
-    pub async fn membership(&self) -> Result<MembershipResponse, CallError> {
+    /// See [`RegistryCallError`].
+    pub async fn membership(&self) -> Result<MembershipResponse, RegistryCallError> {
         self.get("/membership").await
     }
 
     /// Reports that consensus decides no block. Returns the registry's reply.
     ///
     /// # Errors
-    /// See [`CallError`].
-    pub async fn report_failure(&self, report: &ConsensusFailure) -> Result<String, CallError> {
-        let answer = self.post(Call::post("/consensus-failure", report)?).await;
+    /// See [`RegistryCallError`].
+    pub async fn report_failure(
+        &self,
+        report: &ConsensusFailure,
+    ) -> Result<String, RegistryCallError> {
+        let answer = self
+            .post(UnsignedRegistryCall::post("/consensus-failure", report)?)
+            .await;
         answer.map(|accepted: Notice| accepted.message)
     }
 
     /// Reports that this node exits because its disk is full.
-    pub(super) async fn report_full_disk(&self) -> Result<(), CallError> {
-        let call = Call::post("/disk-full", &serde_json::json!({}))?;
+    pub(super) async fn report_full_disk(&self) -> Result<(), RegistryCallError> {
+        let call = UnsignedRegistryCall::post("/disk-full", &serde_json::json!({}))?;
         self.send_counted(call).await.map(drop)
     }
 
     /// Asks the registry to remove this node from the validator set, and then to stop it.
     ///
     /// # Errors
-    /// See [`CallError`].
-    pub async fn drain(&self, own_label: &NodeId) -> Result<AcceptedChangeResponse, CallError> {
+    /// See [`RegistryCallError`].
+    pub async fn drain(
+        &self,
+        own_label: &NodeId,
+    ) -> Result<AcceptedChangeResponse, RegistryCallError> {
         let path = format!("/nodes/{own_label}/drain");
-        let mut call = Call::post(&path, &serde_json::json!({}))?;
+        let mut call = UnsignedRegistryCall::post(&path, &serde_json::json!({}))?;
         // This is an operator's command. If its outcome is unknown, the operator decides whether to
         // repeat it.
-        call.retry = Retry::Never;
+        call.retry = ReplicaRetryPolicy::Never;
         self.post(call).await
     }
 
     /// Answers a directive.
     ///
     /// # Errors
-    /// See [`CallError`].
-    pub async fn answer(&self, answer: &ControlAnswer) -> Result<(), CallError> {
-        let accepted = self.post(Call::post("/control/answers", answer)?).await;
+    /// See [`RegistryCallError`].
+    pub async fn answer(&self, answer: &ControlAnswer) -> Result<(), RegistryCallError> {
+        let accepted = self
+            .post(UnsignedRegistryCall::post("/control/answers", answer)?)
+            .await;
         accepted.map(|_: Notice| ())
     }
 
@@ -566,17 +602,17 @@ impl RegistryClient {
     pub(super) async fn open_control(
         &self,
         after: u64,
-    ) -> Result<(PrivateUrl, Response), CallError> {
+    ) -> Result<(RedactedUrl, Response), RegistryCallError> {
         let path = control_path(after);
-        self.send_counted(Call::get(&path)).await
+        self.send_counted(UnsignedRegistryCall::get(&path)).await
     }
 }
 
-/// Returns a successful response unchanged, and turns any other into [`CallError::Refused`].
+/// Returns a successful response unchanged, and turns any other into [`RegistryCallError::Refused`].
 ///
 /// After an internal error of the registry, the problem includes the request ID, under which the
 /// registry has logged the cause.
-async fn require_success(response: Response) -> Result<Response, CallError> {
+async fn require_success(response: Response) -> Result<Response, RegistryCallError> {
     let status = response.status();
     if status.is_success() {
         return Ok(response);
@@ -598,7 +634,7 @@ async fn require_success(response: Response) -> Result<Response, CallError> {
     {
         problem.detail = format!("{} (request {id})", problem.detail);
     }
-    Err(CallError::Refused(Box::new(problem)))
+    Err(RegistryCallError::Refused(Box::new(problem)))
 }
 
 fn blank_problem(status: StatusCode) -> Problem {
@@ -619,20 +655,20 @@ async fn read_body(
     response: Response,
     max_bytes: usize,
     period: Duration,
-) -> Result<Vec<u8>, CallError> {
+) -> Result<Vec<u8>, RegistryCallError> {
     let received = ByteCounter::default();
     let transfer = read_body_counting(response, max_bytes, |bytes| received.add(bytes));
     let body = MinSpeed::floor(period)
         .download(&"the registry", &received, transfer)
         .await
-        .map_err(|_| CallError::Late)?;
+        .map_err(|_| RegistryCallError::Late)?;
     body.map_err(|e| unreachable(&e))?
-        .ok_or(CallError::TooLong(max_bytes))
+        .ok_or(RegistryCallError::TooLong(max_bytes))
 }
 
-async fn read_json<T: DeserializeOwned>(response: Response) -> Result<T, CallError> {
+async fn read_json<T: DeserializeOwned>(response: Response) -> Result<T, RegistryCallError> {
     let body = read_body(response, MAX_ANSWER_BYTES, CALL_TIMEOUT).await?;
-    json::from_slice(&body).map_err(|e| CallError::unreadable(&e))
+    json::from_slice(&body).map_err(|e| RegistryCallError::unreadable(&e))
 }
 
 #[cfg(test)]

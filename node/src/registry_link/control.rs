@@ -28,7 +28,7 @@ use tokio_util::{
     sync::CancellationToken,
 };
 
-use super::{Backoff, CallError, ObeyedAuthority, RegistryClient};
+use super::{Backoff, ObeyedAuthority, RegistryCallError, RegistryClient};
 
 /// A stream without any data for this long, keep-alives included, is closed.
 pub const STREAM_IDLE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -92,7 +92,7 @@ impl From<serde_json::Error> for DirectiveFault {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct LastDirective {
     /// The directive's sequence number.
-    pub number: u64,
+    pub sequence_number: u64,
     /// The authority that signed the directive. The node obeys no lower generation after it.
     pub mandate: LastObeyedAuthority,
 }
@@ -101,7 +101,7 @@ pub struct LastDirective {
 #[derive(Clone, Debug)]
 pub struct DirectiveContext {
     /// This node's key, to which a directive must be addressed.
-    pub key: PublicKey,
+    pub own_key: PublicKey,
     /// The authority that this node obeys.
     pub authority: ObeyedAuthority,
     /// Number of the last accepted directive.
@@ -126,7 +126,7 @@ impl DirectiveContext {
         }
 
         Ok(LastDirective {
-            number: got,
+            sequence_number: got,
             mandate,
         })
     }
@@ -140,7 +140,7 @@ impl DirectiveContext {
         &self,
         directive: &SignedDirective,
     ) -> Result<LastObeyedAuthority, DirectiveFault> {
-        if directive.recipient_key != self.key {
+        if directive.recipient_key != self.own_key {
             return Err(DirectiveFault::Addressee(directive.recipient_key));
         }
         if self.authority.chain().id.0 != directive.chain_id {
@@ -172,7 +172,7 @@ impl DirectiveContext {
 
 /// Why the task that reads the control stream failed.
 #[derive(Debug, thiserror::Error)]
-pub enum ControlError {
+pub enum ControlStreamError {
     /// A directive's number could not be made durable, which is fatal.
     #[error("the number of a directive could not be stored: {0}")]
     Store(#[from] io::Error),
@@ -191,7 +191,7 @@ pub async fn run(
     mut persist: impl FnMut(LastDirective) -> io::Result<()> + Send,
     directives: mpsc::Sender<SignedDirective>,
     shutdown: CancellationToken,
-) -> Result<(), ControlError> {
+) -> Result<(), ControlStreamError> {
     let mut backoff = Backoff::of(&client);
     loop {
         let outcome = tokio::select! {
@@ -202,9 +202,9 @@ pub async fn run(
             }
         };
         match outcome {
-            ReadOutcome::ReceiverClosed => return Ok(()),
-            ReadOutcome::ReopenAtOnce => continue,
-            ReadOutcome::StreamEnded(why) => {
+            ControlStreamOutcome::ReceiverClosed => return Ok(()),
+            ControlStreamOutcome::ReopenAtOnce => continue,
+            ControlStreamOutcome::StreamEnded(why) => {
                 tracing::debug!(%why, "control stream closed, opened again");
             }
         }
@@ -218,9 +218,9 @@ pub async fn run(
 }
 
 /// Why [`read_stream`] returned.
-enum ReadOutcome {
+enum ControlStreamOutcome {
     /// The stream ended or could not be opened. The next attempt follows a back-off.
-    StreamEnded(StreamEnd),
+    StreamEnded(ControlStreamEnd),
     /// Other calls have reached another replica, or the node has started to obey this registry and
     /// needs its directives again.
     ReopenAtOnce,
@@ -230,9 +230,9 @@ enum ReadOutcome {
 
 /// Why a control stream is over.
 #[derive(Debug, thiserror::Error)]
-enum StreamEnd {
+enum ControlStreamEnd {
     #[error(transparent)]
-    Call(#[from] CallError),
+    Call(#[from] RegistryCallError),
     #[error("idle timeout")]
     Silent,
     #[error("the registry closed it")]
@@ -249,14 +249,14 @@ async fn read_stream(
     persist: &mut (impl FnMut(LastDirective) -> io::Result<()> + Send),
     directives: &mpsc::Sender<SignedDirective>,
     backoff: &mut Backoff,
-) -> Result<ReadOutcome, ControlError> {
+) -> Result<ControlStreamOutcome, ControlStreamError> {
     let (url, response) = match client.open_control(context.last_accepted_number).await {
         Ok(opened) => opened,
-        Err(error @ CallError::Refused(_)) => {
+        Err(error @ RegistryCallError::Refused(_)) => {
             tracing::warn!(%error, "no control stream; retrying");
-            return Ok(ReadOutcome::StreamEnded(error.into()));
+            return Ok(ControlStreamOutcome::StreamEnded(error.into()));
         }
-        Err(error) => return Ok(ReadOutcome::StreamEnded(error.into())),
+        Err(error) => return Ok(ControlStreamOutcome::StreamEnded(error.into())),
     };
     let bytes = response.bytes_stream().map_err(io::Error::other);
     let mut lines = lines(StreamReader::new(bytes));
@@ -271,15 +271,15 @@ async fn read_stream(
         let next = tokio::select! {
             biased;
             next = tokio::time::timeout(STREAM_IDLE_TIMEOUT, lines.next()) => next,
-            () = client.switched_from(&url) => return Ok(ReadOutcome::ReopenAtOnce),
+            () = client.switched_from(&url) => return Ok(ControlStreamOutcome::ReopenAtOnce),
             () = context.authority.wait_until_obeyed(appointment), if refused_directive.is_some() => {
-                return Ok(ReadOutcome::ReopenAtOnce);
+                return Ok(ControlStreamOutcome::ReopenAtOnce);
             }
         };
         let line = match next {
-            Err(_) => return Ok(ReadOutcome::StreamEnded(StreamEnd::Silent)),
-            Ok(None) => return Ok(ReadOutcome::StreamEnded(StreamEnd::Closed)),
-            Ok(Some(Err(error))) => return Ok(ReadOutcome::StreamEnded(error.into())),
+            Err(_) => return Ok(ControlStreamOutcome::StreamEnded(ControlStreamEnd::Silent)),
+            Ok(None) => return Ok(ControlStreamOutcome::StreamEnded(ControlStreamEnd::Closed)),
+            Ok(Some(Err(error))) => return Ok(ControlStreamOutcome::StreamEnded(error.into())),
             Ok(Some(Ok(line))) => line,
         };
         backoff.reset();
@@ -292,10 +292,10 @@ async fn read_stream(
         match decode_and_check(context, &line) {
             Ok((directive, last)) => {
                 persist(last)?;
-                context.last_accepted_number = last.number;
+                context.last_accepted_number = last.sequence_number;
                 context.authority.accept(last.mandate);
                 if directives.send(directive).await.is_err() {
-                    return Ok(ReadOutcome::ReceiverClosed);
+                    return Ok(ControlStreamOutcome::ReceiverClosed);
                 }
             }
             Err(error) => {
@@ -354,14 +354,14 @@ mod tests {
         )
         .unwrap();
         DirectiveContext {
-            key,
+            own_key: key,
             authority,
             last_accepted_number: last,
         }
     }
 
     #[tokio::test]
-    async fn a_line_without_an_end_ends_the_stream() {
+    async fn an_endless_line_on_the_control_stream_fails_at_the_length_limit() {
         let line = lines(tokio::io::repeat(b'x')).next().await;
         let too_long = matches!(line, Some(Err(LinesCodecError::MaxLineLengthExceeded)));
         assert!(too_long, "{line:?}");
@@ -375,7 +375,8 @@ mod tests {
             reason: StopReason::TakenOut,
         };
         let context = context(me, 10, 0);
-        let check = |directive: SignedDirective| context.check(&directive).map(|last| last.number);
+        let check =
+            |directive: SignedDirective| context.check(&directive).map(|last| last.sequence_number);
         let good = SignedDirective::new(&authority, 7, me, 11, stop());
         assert_eq!(check(good.clone()), Ok(11));
         let old = SignedDirective::new(&authority, 7, me, 10, stop());

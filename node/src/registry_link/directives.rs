@@ -140,20 +140,20 @@ impl DirectiveExecutor {
         directive: Directive,
     ) -> (Result<(), DirectiveRefusal>, Option<Box<RecoveryAnswer>>) {
         if let Some(epoch) = epoch_in_force(&directive) {
-            self.node.trust.note_signed_epoch(epoch);
+            self.node.state_sync_trust.note_signed_epoch(epoch);
         }
 
         match directive {
             // The caller applies these lists itself.
             Directive::Peers { .. } | Directive::Bar { .. } => {}
             Directive::Probe => self.heartbeat_trigger.notify_one(),
-            Directive::KeepHistory => self.node.history.request(HistoryRequest::Keep),
+            Directive::KeepHistory => self.node.history_retention.request(HistoryRequest::Keep),
             Directive::Prune {
                 below,
                 full_copy_holders: copies,
             } => {
                 let request = HistoryRequest::Prune { below, copies };
-                self.node.history.request(request);
+                self.node.history_retention.request(request);
             }
             Directive::Successor { epoch } => {
                 let answer = RecoveryAnswer {
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_registry_may_only_introduce_itself_again() {
+    fn a_node_ignores_directives_of_a_refused_registry_except_a_new_handshake() {
         let why = DirectiveError::BadSignature;
         let meet = Directive::Meet {
             registry_start_history: Vec::new(),

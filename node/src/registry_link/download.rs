@@ -8,17 +8,17 @@ use axolotl_network::speed::{ByteCounter, MinSpeed};
 use axolotl_storage::genesis_file::{GenesisSummary, MAX_DOCUMENT_BYTES};
 use tokio::{fs::File, io::AsyncWriteExt};
 
-use super::{Backoff, CallError, RegistryLink};
+use super::{Backoff, RegistryCallError, RegistryLink};
 
 /// The speed below which a download is given up.
 const MIN_SPEED: MinSpeed = MinSpeed::floor(Duration::from_secs(15));
 
 /// Why the download of the genesis failed.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum DownloadError {
+pub(crate) enum GenesisDownloadError {
     /// The registry does not answer, refuses, or stopped sending.
     #[error(transparent)]
-    Call(#[from] CallError),
+    Call(#[from] RegistryCallError),
     /// The file cannot be written.
     #[error("{path}: {source}; the genesis needs free space in the data directory")]
     File {
@@ -33,11 +33,13 @@ pub(crate) enum DownloadError {
 }
 
 /// Returns whether the registry is merely unreachable or busy, and may answer the same call later.
-fn is_transient(error: &CallError) -> bool {
+fn is_transient(error: &RegistryCallError) -> bool {
     match error {
-        CallError::Unreachable { .. } | CallError::Unavailable { .. } | CallError::Late => true,
-        CallError::Refused(problem) => problem.status >= 500 || problem.status == 429,
-        CallError::Unreadable { .. } | CallError::TooLong(_) => false,
+        RegistryCallError::Unreachable { .. }
+        | RegistryCallError::Unavailable { .. }
+        | RegistryCallError::Late => true,
+        RegistryCallError::Refused(problem) => problem.status >= 500 || problem.status == 429,
+        RegistryCallError::Unreadable { .. } | RegistryCallError::TooLong(_) => false,
     }
 }
 
@@ -74,23 +76,23 @@ impl RegistryLink {
     }
 
     /// Streams the registry's genesis to a file. It is verified only when the file is read.
-    pub(crate) async fn download_genesis(&self, path: &Path) -> Result<(), DownloadError> {
+    pub(crate) async fn download_genesis(&self, path: &Path) -> Result<(), GenesisDownloadError> {
         let received = ByteCounter::default();
         let transfer = self.write_genesis(path, &received);
         MIN_SPEED
             .download(&"the registry", &received, transfer)
             .await
-            .map_err(|_| CallError::Late)?
+            .map_err(|_| RegistryCallError::Late)?
     }
 
     async fn write_genesis(
         &self,
         path: &Path,
         received: &ByteCounter,
-    ) -> Result<(), DownloadError> {
+    ) -> Result<(), GenesisDownloadError> {
         let file_error = |source| {
             let path = path.display().to_string();
-            DownloadError::File { path, source }
+            GenesisDownloadError::File { path, source }
         };
 
         let mut response = self.client.open("/genesis").await?;
@@ -101,7 +103,7 @@ impl RegistryLink {
             let chunk = response
                 .chunk()
                 .await
-                .map_err(|error| CallError::Unreachable {
+                .map_err(|error| RegistryCallError::Unreachable {
                     detail: error.to_string(),
                 })?;
             let Some(chunk) = chunk else {
@@ -111,7 +113,7 @@ impl RegistryLink {
             received.add(chunk.len());
             remaining_allowed_bytes = remaining_allowed_bytes
                 .checked_sub(chunk.len() as u64)
-                .ok_or(DownloadError::TooLong)?;
+                .ok_or(GenesisDownloadError::TooLong)?;
             file.write_all(&chunk).await.map_err(file_error)?;
         }
         file.flush().await.map_err(file_error)

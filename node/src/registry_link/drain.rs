@@ -11,7 +11,7 @@ use axum::{
     routing::post,
 };
 
-use super::{CallError, RegistryClient, RegistryLink};
+use super::{RegistryCallError, RegistryClient, RegistryLink};
 use crate::admin::{StatusSource, problem};
 
 #[derive(Clone)]
@@ -40,7 +40,7 @@ async fn drain(State(state): State<DrainState>) -> Response {
 
     match registry.drain(&label).await {
         Ok(change) => (StatusCode::ACCEPTED, Json(change)).into_response(),
-        Err(CallError::Refused(why)) => {
+        Err(RegistryCallError::Refused(why)) => {
             let status = StatusCode::from_u16(why.status).unwrap_or(StatusCode::BAD_GATEWAY);
             let headers = [(header::CONTENT_TYPE, "application/problem+json")];
             (status, headers, Json(*why)).into_response()

@@ -2,15 +2,15 @@
 
 use axolotl_common::registry_api::problem;
 
-use super::CallError;
+use super::RegistryCallError;
 
 /// Returns whether a node that exited with `error` must not be restarted, because another process
 /// has its key. If the two processes restarted in turns, each would count as the newer one.
-pub fn is_final(error: &anyhow::Error) -> bool {
+pub fn forbids_restart(error: &anyhow::Error) -> bool {
     let refusal = error
         .chain()
-        .find_map(|cause| cause.downcast_ref::<CallError>());
-    matches!(refusal, Some(CallError::Refused(why)) if why.type_uri == problem::OTHER_PROCESS)
+        .find_map(|cause| cause.downcast_ref::<RegistryCallError>());
+    matches!(refusal, Some(RegistryCallError::Refused(why)) if why.type_uri == problem::OTHER_PROCESS)
 }
 
 #[cfg(test)]
@@ -26,10 +26,10 @@ mod tests {
                 "type": kind, "title": "", "status": 409, "detail": "", "code": "",
             });
             let why: Problem = serde_json::from_value(document).unwrap();
-            anyhow::Error::from(CallError::Refused(Box::new(why))).context("the registry")
+            anyhow::Error::from(RegistryCallError::Refused(Box::new(why))).context("the registry")
         };
-        assert!(is_final(&refused(problem::OTHER_PROCESS)));
-        assert!(!is_final(&refused(problem::REPLAY)));
-        assert!(!is_final(&anyhow::anyhow!("the disk is full")));
+        assert!(forbids_restart(&refused(problem::OTHER_PROCESS)));
+        assert!(!forbids_restart(&refused(problem::REPLAY)));
+        assert!(!forbids_restart(&anyhow::anyhow!("the disk is full")));
     }
 }

@@ -28,7 +28,7 @@ pub(crate) async fn report_exit(config: &Config) {
 }
 
 async fn send_report(config: &Config, registry: &RegistrySettings) -> anyhow::Result<()> {
-    let password = password::of_keys(config.key_password_file.as_deref())?;
+    let password = password::read_key_password(config.key_password_file.as_deref())?;
     let password = password.as_ref().map(|password| password.as_str());
     let key = block_in_place(|| DataDir::key_in(&config.data_dir, password))?;
 
@@ -39,7 +39,7 @@ async fn send_report(config: &Config, registry: &RegistrySettings) -> anyhow::Re
 /// Sends a heartbeat with the free space, which is all that a registry of release 0.6 understands.
 /// The task that sends heartbeats must still be running.
 pub(crate) async fn send_last_heartbeat(node: &Node) {
-    node.resources.expire();
-    node.prompt.notify_one();
+    node.resource_meter.expire();
+    node.heartbeat_trigger.notify_one();
     tokio::time::sleep(LAST_HEARTBEAT_GRACE_PERIOD).await;
 }

@@ -41,11 +41,11 @@ pub(crate) mod relocation;
 pub(crate) mod reports;
 
 pub use authority::ObeyedAuthority;
-pub use client::{CallError, ClientError, RegistryClient};
-pub(crate) use download::DownloadError;
-pub use end::is_final;
+pub use client::{RegistryCallError, RegistryClient, RegistryClientSetupError};
+pub(crate) use download::GenesisDownloadError;
+pub use end::forbids_restart;
 pub use presence::{
-    Backoff, Clearance, Presence, PresenceUpdate, RegisterOutcome, register_until_alone,
-    register_until_genesis,
+    Backoff, PresenceUpdate, RegisterOutcome, RegistryPresence, StartupClearance,
+    register_until_alone, register_until_genesis,
 };
-pub(crate) use registration::{Identity, RegistryLink};
+pub(crate) use registration::{RegistrationIdentity, RegistryLink};

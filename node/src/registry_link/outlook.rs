@@ -21,41 +21,41 @@ const INTERVAL_PER_SEAT: Duration = Duration::from_millis(500);
 
 /// The latest news from the registry.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct RegistryNews {
+pub(crate) struct LatestRegistryStatus {
     /// The registry's view, unless the last reading has failed.
     pub(crate) view: Option<RegistryView>,
     /// The owner in the last view. A spare still knows its owner after the registry is gone.
     pub(crate) last_owner: Option<OwnerName>,
     /// Why the last heartbeat or reading has failed.
-    pub(crate) failure: Option<String>,
+    pub(crate) last_failure: Option<String>,
 }
 
-/// Polls the registry's status and keeps the latest [`RegistryNews`], which clones share.
+/// Polls the registry's status and keeps the latest [`LatestRegistryStatus`], which clones share.
 #[derive(Clone)]
-pub(crate) struct RegistryOutlook {
+pub(crate) struct RegistryStatusPoller {
     client: RegistryClient,
     chain: Chain,
-    news: Arc<Mutex<RegistryNews>>,
+    latest_status: Arc<Mutex<LatestRegistryStatus>>,
 }
 
-impl RegistryOutlook {
+impl RegistryStatusPoller {
     pub(crate) fn new(registry: &RegistryLink, chain: Chain) -> Self {
         Self {
             client: registry.client.clone(),
             chain,
-            news: Arc::default(),
+            latest_status: Arc::default(),
         }
     }
 
-    pub(crate) fn latest(&self) -> RegistryNews {
-        let mut news = self.news.lock().clone();
-        news.failure = self.client.presence_failure().or(news.failure);
+    pub(crate) fn latest(&self) -> LatestRegistryStatus {
+        let mut news = self.latest_status.lock().clone();
+        news.last_failure = self.client.presence_failure().or(news.last_failure);
 
         // Without a view, nothing shows that a spare could take over. Report a failure then, so
         // that no check passes.
         if news.view.is_none() && self.has_owners() {
             let unanswered = || "the registry has not answered yet".to_owned();
-            news.failure.get_or_insert_with(unanswered);
+            news.last_failure.get_or_insert_with(unanswered);
         }
         news
     }
@@ -82,11 +82,11 @@ impl RegistryOutlook {
         let status = self.client.status().await;
         let view = status.map(|status| RegistryView::of(&status, &self.client.public_key()));
 
-        let mut news = self.news.lock();
+        let mut news = self.latest_status.lock();
         if let Ok(view) = &view {
             news.last_owner.clone_from(&view.owner);
         }
-        news.failure = view.as_ref().err().map(ToString::to_string);
+        news.last_failure = view.as_ref().err().map(ToString::to_string);
         news.view = view.ok();
     }
 }

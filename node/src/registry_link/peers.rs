@@ -42,20 +42,20 @@ pub(crate) type Addresses = BTreeMap<PublicKey, Vec<String>>;
 
 /// Nodes and addresses that the registry reported.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Registered {
+pub(crate) struct RegisteredPeers {
     /// The nodes of the newest signed list, which are admitted.
-    pub(crate) admitted: Addresses,
+    pub(crate) admitted_peers: Addresses,
     /// Unsigned addresses of the newest answer. They do not admit their keys.
-    pub(crate) hints: Addresses,
+    pub(crate) address_hints: Addresses,
     /// Keys that the registry has barred.
-    pub(crate) barred: BTreeSet<PublicKey>,
+    pub(crate) barred_keys: BTreeSet<PublicKey>,
     /// Joining nodes, whose state sync is served first. This list is unsigned, like the hints.
-    pub(crate) joining: BTreeSet<PublicKey>,
+    pub(crate) joining_nodes: BTreeSet<PublicKey>,
 }
 
 /// Why the stored list is not used.
 #[derive(Debug, thiserror::Error)]
-enum StoredListError {
+enum StoredPeerListError {
     #[error(transparent)]
     File(#[from] DataDirError),
     #[error(transparent)]
@@ -64,8 +64,8 @@ enum StoredListError {
 
 /// Accepts lists of peers, and publishes the result.
 pub(crate) struct PeerList {
-    data: Arc<DataDir>,
-    registered: watch::Sender<Registered>,
+    data_dir: Arc<DataDir>,
+    registered_peers: watch::Sender<RegisteredPeers>,
 }
 
 impl PeerList {
@@ -84,25 +84,25 @@ impl PeerList {
             }
         };
 
-        let registered = Registered {
-            barred: load(BARS_RECORD)
+        let registered = RegisteredPeers {
+            barred_keys: load(BARS_RECORD)
                 .map(|signed| barred_keys(&signed))
                 .unwrap_or_default(),
-            admitted: load(PEERS_RECORD)
+            admitted_peers: load(PEERS_RECORD)
                 .map(|signed| admitted_peers(&signed))
                 .unwrap_or_default(),
-            hints: Addresses::new(),
-            joining: BTreeSet::new(),
+            address_hints: Addresses::new(),
+            joining_nodes: BTreeSet::new(),
         };
         Self {
-            data,
-            registered: watch::Sender::new(registered),
+            data_dir: data,
+            registered_peers: watch::Sender::new(registered),
         }
     }
 
     /// Subscribes to the current nodes and addresses.
-    pub(crate) fn subscribe(&self) -> watch::Receiver<Registered> {
-        self.registered.subscribe()
+    pub(crate) fn subscribe(&self) -> watch::Receiver<RegisteredPeers> {
+        self.registered_peers.subscribe()
     }
 
     /// Replaces the list of peers or of barred keys with the list in `signed`, whose signature and
@@ -112,14 +112,14 @@ impl PeerList {
     /// # Errors
     /// When the list cannot be written.
     pub(crate) fn admit(&self, signed: &SignedDirective) -> Result<(), DataDirError> {
-        let mut next = self.registered.borrow().clone();
+        let mut next = self.registered_peers.borrow().clone();
         let record = match signed.directive {
             Directive::Peers { .. } => {
-                next.admitted = admitted_peers(signed);
+                next.admitted_peers = admitted_peers(signed);
                 PEERS_RECORD
             }
             Directive::Bar { .. } => {
-                next.barred = barred_keys(signed);
+                next.barred_keys = barred_keys(signed);
                 BARS_RECORD
             }
             _ => return Ok(()),
@@ -129,7 +129,7 @@ impl PeerList {
         // unchanged list again, unless another authority signed it.
         let signer = signed.appointment.as_deref().map(Appointment::authority);
         let stored = self
-            .data
+            .data_dir
             .record(record)
             .ok()
             .flatten()
@@ -137,15 +137,15 @@ impl PeerList {
         let is_same_signer = stored.is_none_or(|stored| {
             stored.appointment.as_deref().map(Appointment::authority) == signer
         });
-        if *self.registered.borrow() == next && is_same_signer {
+        if *self.registered_peers.borrow() == next && is_same_signer {
             return Ok(());
         }
 
         let json = serde_json::to_vec(signed).expect("it was read from JSON");
-        self.data.write_record(record, &json)?;
-        self.registered.send_modify(|registered| {
-            registered.admitted = next.admitted;
-            registered.barred = next.barred;
+        self.data_dir.write_record(record, &json)?;
+        self.registered_peers.send_modify(|registered| {
+            registered.admitted_peers = next.admitted_peers;
+            registered.barred_keys = next.barred_keys;
         });
         Ok(())
     }
@@ -153,9 +153,9 @@ impl PeerList {
     /// Replaces the set of joining nodes, whose state sync is served first.
     pub(crate) fn note_joining(&self, keys: &[PublicKey]) {
         let joining: BTreeSet<_> = keys.iter().take(MAX_LISTED_PEERS).copied().collect();
-        self.registered.send_if_modified(|registered| {
-            let changed = registered.joining != joining;
-            registered.joining = joining;
+        self.registered_peers.send_if_modified(|registered| {
+            let changed = registered.joining_nodes != joining;
+            registered.joining_nodes = joining;
             changed
         });
     }
@@ -173,9 +173,9 @@ impl PeerList {
             hints.entry(key).or_insert(addresses);
         }
 
-        self.registered.send_if_modified(|registered| {
-            let changed = registered.hints != hints;
-            registered.hints = hints;
+        self.registered_peers.send_if_modified(|registered| {
+            let changed = registered.address_hints != hints;
+            registered.address_hints = hints;
             changed
         });
     }
@@ -186,7 +186,7 @@ fn read_stored_list(
     data: &DataDir,
     record: &str,
     origin: &DirectiveContext,
-) -> Result<Option<SignedDirective>, StoredListError> {
+) -> Result<Option<SignedDirective>, StoredPeerListError> {
     let Some(bytes) = data.record(record)? else {
         return Ok(None);
     };

@@ -18,7 +18,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{CallError, ObeyedAuthority, RegistryClient};
+use super::{ObeyedAuthority, RegistryCallError, RegistryClient};
 
 /// Back-off after the first failure.
 const BACKOFF_FIRST: Duration = Duration::from_millis(200);
@@ -116,7 +116,7 @@ pub async fn register_until_genesis(
     mut request: RegisterRequest,
     mut progress: impl FnMut(&str) + Send,
     shutdown: &CancellationToken,
-) -> Result<Option<RegisterOutcome>, CallError> {
+) -> Result<Option<RegisterOutcome>, RegistryCallError> {
     let mut backoff = Backoff::of(client);
     let mut last_text = String::new();
     let mut label_taken_since = None;
@@ -139,7 +139,7 @@ pub async fn register_until_genesis(
                         None => GenesisDocument::from_value(value.clone()),
                         Some(hash) => GenesisDocument::without_alloc(value.clone(), hash),
                     };
-                    let genesis = parsed.map_err(|e| CallError::unreadable(&e))?;
+                    let genesis = parsed.map_err(|e| RegistryCallError::unreadable(&e))?;
                     return Ok(Some(RegisterOutcome { response, genesis }));
                 }
 
@@ -147,7 +147,7 @@ pub async fn register_until_genesis(
                 (text, GENESIS_POLL_INTERVAL)
             }
             Err(error)
-                if error.label_taken()
+                if error.is_label_taken()
                     && label_taken_since.get_or_insert_with(Instant::now).elapsed()
                         < LABEL_TAKEN_TIMEOUT =>
             {
@@ -179,12 +179,12 @@ const CERTIFICATE_POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// Permission for a starting node to act under its key, with what the registry sent along.
 #[derive(Debug, Default)]
-pub struct Clearance {
+pub struct StartupClearance {
     /// The registry's proofs of the frontier, if it has answered.
-    pub proofs: FrontierProofs,
+    pub frontier_proofs: FrontierProofs,
     /// Whether the authority has ordered this validator not to vote, because its disk may be an old
     /// copy.
-    pub is_held: bool,
+    pub is_held_from_voting: bool,
 }
 
 /// Registers until no other process has this node's key. Call this before the node does anything
@@ -206,13 +206,13 @@ pub async fn register_until_alone(
     authority: &ObeyedAuthority,
     request: &RegisterRequest,
     is_validator: bool,
-    progress: impl Fn(&CallError) + Send,
+    progress: impl Fn(&RegistryCallError) + Send,
     shutdown: &CancellationToken,
-) -> Result<Option<Clearance>, CallError> {
+) -> Result<Option<StartupClearance>, RegistryCallError> {
     let mut backoff = Backoff::new();
     let started_at = Instant::now();
-    let mut refusal = None::<CallError>;
-    let mut clearance = Clearance::default();
+    let mut refusal = None::<RegistryCallError>;
+    let mut clearance = StartupClearance::default();
 
     let clearance_of = |proofs: FrontierProofs,
                         certificate,
@@ -220,9 +220,9 @@ pub async fn register_until_alone(
         let is_held = is_validator
             && hold
                 .is_some_and(|hold| authority.has_signed_hold(client.public_key(), request, &hold));
-        Clearance {
-            proofs: proofs.with_highest(certificate),
-            is_held,
+        StartupClearance {
+            frontier_proofs: proofs.with_highest(certificate),
+            is_held_from_voting: is_held,
         }
     };
 
@@ -298,24 +298,24 @@ pub enum PresenceUpdate {
     /// The frontier, which the registry shows although it has refused a call.
     Frontier(Box<FrontierResponse>),
     /// The registry refuses the node permanently.
-    Refused(CallError),
+    Refused(RegistryCallError),
 }
 
 /// Keeps a node registered and sends its heartbeats, once the node knows its chain.
-pub struct Presence<R, H> {
+pub struct RegistryPresence<R, H> {
     /// Calls the registry.
     pub client: RegistryClient,
     /// The authority that may refuse this process because another one has its key.
     pub authority: Option<ObeyedAuthority>,
     /// Creates the request of each registration.
-    pub request: R,
+    pub make_register_request: R,
     /// Creates the heartbeat with the given sequence number.
-    pub heartbeat: H,
+    pub make_heartbeat: H,
     /// Receives news from the registry. When the channel is full, an update is dropped: each one is
     /// only a hint.
     pub updates: mpsc::Sender<PresenceUpdate>,
     /// Interval of heartbeats. If it is `None`, the registry chooses the interval.
-    pub interval: Option<Duration>,
+    pub heartbeat_interval: Option<Duration>,
     /// The node's label, as of the last registration. A registry that has lost its store may assign
     /// a different label.
     pub label: watch::Sender<NodeId>,
@@ -325,7 +325,7 @@ pub struct Presence<R, H> {
     pub is_admitted: watch::Sender<bool>,
 }
 
-impl<R, H> Presence<R, H>
+impl<R, H> RegistryPresence<R, H>
 where
     R: FnMut() -> RegisterRequest + Send,
     H: FnMut(u64) -> Heartbeat + Send,
@@ -337,7 +337,7 @@ where
     /// because one of the two must exit. A validator on a chain with offline keys or owners keeps
     /// running, because a thief of the authority key could otherwise take its seat (see
     /// `docs/decisions/0016-who-may-change-the-validators.md`).
-    pub async fn run(mut self, shutdown: CancellationToken) -> Result<(), CallError> {
+    pub async fn run(mut self, shutdown: CancellationToken) -> Result<(), RegistryCallError> {
         tokio::select! {
             biased;
             () = shutdown.cancelled() => Ok(()),
@@ -345,7 +345,7 @@ where
         }
     }
 
-    async fn stay_registered(&mut self) -> CallError {
+    async fn stay_registered(&mut self) -> RegistryCallError {
         let mut backoff = Backoff::of(&self.client);
         let mut seq = 0;
         loop {
@@ -357,11 +357,11 @@ where
     }
 
     /// Registers until the registry accepts the node. Returns the interval of heartbeats.
-    async fn register(&mut self, backoff: &mut Backoff) -> Result<Duration, CallError> {
-        let mut logged = LoggedCause::default();
+    async fn register(&mut self, backoff: &mut Backoff) -> Result<Duration, RegistryCallError> {
+        let mut logged = LastLoggedFailure::default();
         let mut refused_since = None;
         loop {
-            let request = (self.request)();
+            let request = (self.make_register_request)();
             let answer = self.client.register(&request).await;
             if let (Err(error), Some(epoch)) = (&answer, request.epoch) {
                 self.ask_frontier(error, epoch).await;
@@ -369,7 +369,7 @@ where
 
             let authority = self.authority.as_ref();
             let key = self.client.public_key();
-            let is_signed_refusal = |error: &CallError| {
+            let is_signed_refusal = |error: &RegistryCallError| {
                 authority
                     .is_some_and(|authority| authority.has_signed_refusal(key, &request, error))
             };
@@ -383,7 +383,7 @@ where
                     self.is_admitted.send_replace(true);
                     self.label.send_replace(response.node_id.clone());
                     self.send_update(PresenceUpdate::Registered(Box::new(response)));
-                    return Ok(self.interval.unwrap_or(requested));
+                    return Ok(self.heartbeat_interval.unwrap_or(requested));
                 }
                 Err(error) if is_signed_refusal(&error) => {
                     let since = *refused_since.get_or_insert_with(Instant::now);
@@ -419,10 +419,10 @@ where
 
     /// Sends heartbeats until the node must register again.
     async fn send_heartbeats(&mut self, backoff: &mut Backoff, seq: &mut u64, interval: Duration) {
-        let mut logged = LoggedCause::default();
+        let mut logged = LastLoggedFailure::default();
         loop {
             *seq += 1;
-            let beat = (self.heartbeat)(*seq);
+            let beat = (self.make_heartbeat)(*seq);
             match self.client.heartbeat(&beat).await {
                 Ok(health) => {
                     if logged.0.take().is_some() {
@@ -460,7 +460,7 @@ where
     }
 
     /// Fetches and passes on the proofs of the frontier that the failed call would have returned.
-    async fn ask_frontier(&mut self, error: &CallError, epoch: Epoch) {
+    async fn ask_frontier(&mut self, error: &RegistryCallError, epoch: Epoch) {
         let question = FrontierRequest {
             epoch,
             starting_process_id: None,
@@ -480,11 +480,11 @@ where
 /// The cause of the last failed call. Every change of cause is logged, not only the first failure.
 /// Otherwise an outage of the registry would hide a refusal that follows it.
 #[derive(Default)]
-struct LoggedCause(Option<String>);
+struct LastLoggedFailure(Option<String>);
 
-impl LoggedCause {
+impl LastLoggedFailure {
     /// Records the cause of `error`, and returns whether it differs from the previous cause.
-    fn is_new(&mut self, error: &CallError) -> bool {
+    fn is_new(&mut self, error: &RegistryCallError) -> bool {
         self.0.replace(error.cause()) != self.0
     }
 }
@@ -522,7 +522,7 @@ mod tests {
     }
 
     #[test]
-    fn delays_grow_to_their_bound_and_differ_between_nodes() {
+    fn retry_delays_grow_to_a_maximum_and_are_jittered() {
         let delays = || {
             let mut backoff = Backoff::new();
             (0..12).map(|_| backoff.next_delay()).collect::<Vec<_>>()
@@ -537,7 +537,7 @@ mod tests {
     }
 
     #[test]
-    fn with_replicas_delays_stay_short_after_a_reset_too() {
+    fn retry_delays_stay_short_with_several_registry_replicas_even_after_a_reset() {
         let key = axolotl_common::KeyPair::from_seed(&[1; 32]);
         let client = RegistryClient::new("http://a,http://b", key, None).unwrap();
         let mut backoff = Backoff::of(&client);

@@ -11,7 +11,7 @@ use axolotl_engine::sync::{ChainDataSource, SourceError, SourceFuture, SourceWit
 use axolotl_network::SyncBlock;
 use borsh::BorshDeserialize;
 
-use super::{CallError, RegistryClient};
+use super::{RegistryCallError, RegistryClient};
 
 /// Returns a source for each reader in a heartbeat's answer that offers blocks.
 pub(super) fn offers(
@@ -47,12 +47,12 @@ impl fmt::Display for HistoryReaderLink {
     }
 }
 
-fn source_error(error: CallError) -> SourceError {
+fn source_error(error: RegistryCallError) -> SourceError {
     SourceError::Other(Arc::new(error))
 }
 
 fn decode<T: BorshDeserialize>(bytes: &[u8]) -> Result<T, SourceError> {
-    T::try_from_slice(bytes).map_err(|error| source_error(CallError::unreadable(&error)))
+    T::try_from_slice(bytes).map_err(|error| source_error(RegistryCallError::unreadable(&error)))
 }
 
 impl HistoryReaderLink {
@@ -77,7 +77,7 @@ impl ChainDataSource for HistoryReaderLink {
                 self.ask(StoredHistoryRequest::Blocks(first, count)).await?;
             let to_sync_block = |served: ServedBlock| SyncBlock {
                 records: served.epoch_records,
-                block: served.block.into(),
+                encoded_block: served.block.into(),
                 proof: served.proof,
             };
             Ok(blocks

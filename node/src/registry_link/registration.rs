@@ -14,8 +14,9 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    CallError, Clearance, ObeyedAuthority, RegistryClient, control::DirectiveContext,
-    directives::last_directive, register_until_alone, register_until_genesis,
+    ObeyedAuthority, RegistryCallError, RegistryClient, StartupClearance,
+    control::DirectiveContext, directives::last_directive, register_until_alone,
+    register_until_genesis,
 };
 use crate::{
     admin::Readiness,
@@ -25,11 +26,11 @@ use crate::{
 
 /// The data that the node registers with.
 #[derive(Clone)]
-pub(crate) struct Identity {
+pub(crate) struct RegistrationIdentity {
     pub(crate) key: KeyPair,
     pub(crate) volume_id: VolumeId,
     pub(crate) incarnation: u64,
-    pub(crate) process: ProcessId,
+    pub(crate) process_id: ProcessId,
     pub(crate) http_url: String,
     pub(crate) rpc_url: String,
     pub(crate) p2p_addresses: Vec<String>,
@@ -39,8 +40,8 @@ pub(crate) struct Identity {
 #[derive(Clone)]
 pub(crate) struct RegistryLink {
     pub(super) client: RegistryClient,
-    pub(super) identity: Identity,
-    pub(super) is_leader: bool,
+    pub(super) identity: RegistrationIdentity,
+    pub(super) is_initial_leader: bool,
     pub(super) role: Role,
     pub(super) zone: Option<Zone>,
     pub(super) settings: RegistrySettings,
@@ -51,7 +52,7 @@ impl RegistryLink {
     pub(crate) fn new(
         settings: &RegistrySettings,
         config: &Config,
-        identity: Identity,
+        identity: RegistrationIdentity,
     ) -> anyhow::Result<Self> {
         let client = RegistryClient::new(
             &settings.url,
@@ -61,8 +62,8 @@ impl RegistryLink {
         Ok(Self {
             client,
             identity,
-            is_leader: config.is_leader,
-            role: config.role,
+            is_initial_leader: config.is_initial_leader,
+            role: config.requested_role,
             zone: config.zone.clone(),
             settings: settings.clone(),
         })
@@ -70,7 +71,7 @@ impl RegistryLink {
 
     /// Returns the task that follows changes of the registry's URL, if a settings file sets it.
     pub(crate) fn follow_settings(&self) -> Option<impl Future<Output = ()> + use<>> {
-        let path = self.settings.file_with_url.clone()?;
+        let path = self.settings.url_settings_file.clone()?;
         Some(super::relocation::follow_settings(
             path,
             self.client.clone(),
@@ -84,11 +85,11 @@ impl RegistryLink {
     ) -> RegisterRequest {
         RegisterRequest {
             node_id,
-            wants_first_genesis_seat: self.is_leader,
+            wants_first_genesis_seat: self.is_initial_leader,
             role: self.role,
             volume_id: self.identity.volume_id,
             incarnation: self.identity.incarnation,
-            process_id: self.identity.process,
+            process_id: self.identity.process_id,
             genesis_hash: genesis.map(GenesisDocument::hash),
             p2p_addresses: self.identity.p2p_addresses.clone(),
             http_url: self.identity.http_url.clone(),
@@ -122,9 +123,9 @@ impl RegistryLink {
         };
 
         Ok(Some(DirectiveContext {
-            key: self.identity.key.public(),
+            own_key: self.identity.key.public(),
             authority: authority.clone(),
-            last_accepted_number: last_directive(data)?.number,
+            last_accepted_number: last_directive(data)?.sequence_number,
         }))
     }
 
@@ -163,9 +164,9 @@ impl RegistryLink {
         chain: &Chain,
         authority: Option<&ObeyedAuthority>,
         (readiness, shutdown): (&watch::Sender<Readiness>, &CancellationToken),
-    ) -> anyhow::Result<Option<Clearance>> {
+    ) -> anyhow::Result<Option<StartupClearance>> {
         let Some(authority) = authority else {
-            return Ok(Some(Clearance::default()));
+            return Ok(Some(StartupClearance::default()));
         };
 
         let request = self.request_with(label.clone(), chain);
@@ -173,7 +174,7 @@ impl RegistryLink {
             .head()
             .validators
             .contains(&self.identity.key.public());
-        let progress = |error: &CallError| {
+        let progress = |error: &RegistryCallError| {
             let why = Unready::KeyInUse {
                 registry: error.to_string(),
             };

@@ -19,7 +19,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Presence, PresenceUpdate, RegistryClient, RegistryLink,
+    PresenceUpdate, RegistryClient, RegistryLink, RegistryPresence,
     control::{self, DirectiveContext, LastDirective},
     directives::{DIRECTIVE_RECORD, DirectiveExecutor},
     full_disk,
@@ -44,29 +44,29 @@ const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const STALL_REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Parts of the node that reporting needs.
-pub(crate) struct Report {
+pub(crate) struct ReportingContext {
     pub(crate) node: Arc<Node>,
     /// The nodes that the registry admitted.
     pub(crate) peers: Arc<PeerList>,
     /// Data for checking directives; `None` where the chain has no authority.
-    pub(crate) orders: Option<DirectiveContext>,
+    pub(crate) directive_context: Option<DirectiveContext>,
     pub(crate) consensus_timeout: Duration,
     /// Stores the number of the last accepted directive.
-    pub(crate) data: Arc<DataDir>,
+    pub(crate) data_dir: Arc<DataDir>,
     /// Asks the whole node to stop.
     pub(crate) shutdown: CancellationToken,
 }
 
 impl RegistryLink {
     /// Keeps the node registered, sends its reports, and executes directives, until `shutdown`.
-    pub(crate) async fn report(self, report: Report) -> anyhow::Result<()> {
+    pub(crate) async fn report(self, report: ReportingContext) -> anyhow::Result<()> {
         let link = Arc::new(self);
         let mut tasks = Tasks::default();
         let (update_sender, update_receiver) = mpsc::channel(QUEUE_CAPACITY);
         let (epoch_ends_sender, epoch_ends_receiver) = watch::channel(Vec::new());
         let (admission_sender, mut admission_receiver) = watch::channel(false);
         let node = Arc::clone(&report.node);
-        let heartbeat_trigger = Arc::clone(&node.prompt);
+        let heartbeat_trigger = Arc::clone(&node.heartbeat_trigger);
         let label = node.label.clone();
 
         // Send heartbeats, both periodically and after changes.
@@ -75,23 +75,23 @@ impl RegistryLink {
             Arc::clone(&heartbeat_trigger),
         ));
         let authority = report
-            .orders
+            .directive_context
             .as_ref()
             .map(|context| context.authority.clone());
-        let presence = Presence {
+        let presence = RegistryPresence {
             client: link.client.clone(),
             authority,
-            request: {
+            make_register_request: {
                 let link = Arc::clone(&link);
                 let node = Arc::clone(&node);
                 move || link.request_with(node.label(), &node.chain)
             },
-            heartbeat: move |seq| {
+            make_heartbeat: move |seq| {
                 let epoch_ends = epoch_ends_receiver.borrow().clone();
                 heartbeat(&node, seq, epoch_ends)
             },
             updates: update_sender,
-            interval: Some(link.settings.heartbeat_interval),
+            heartbeat_interval: Some(link.settings.heartbeat_interval),
             label,
             heartbeat_trigger: Arc::clone(&heartbeat_trigger),
             is_admitted: admission_sender,
@@ -115,7 +115,7 @@ impl RegistryLink {
         ));
 
         let peers = report.peers;
-        if link.settings.auto_discover {
+        if link.settings.discovers_peers {
             tasks.spawn(discover(
                 link.client.clone(),
                 Arc::clone(&report.node),
@@ -130,10 +130,10 @@ impl RegistryLink {
         ));
 
         // On a chain with an authority, one task receives directives and another executes them.
-        if let Some(context) = report.orders {
+        if let Some(context) = report.directive_context {
             let (directive_sender, directive_receiver) = mpsc::channel(QUEUE_CAPACITY);
             let client = link.client.clone();
-            let data = report.data;
+            let data = report.data_dir;
             let shutdown = report.shutdown.clone();
             let authority = context.authority.clone();
             tasks.spawn(async move {
@@ -173,7 +173,7 @@ impl RegistryLink {
         while let Some(ended) = tasks.join_next().await {
             if let Err(error) = ended? {
                 // Returning ends the heartbeats, so the last one has to be sent first.
-                if is_disk_full(&error, report.node.data.path()) {
+                if is_disk_full(&error, report.node.data_dir.path()) {
                     full_disk::send_last_heartbeat(&report.node).await;
                 }
                 return Err(error);
@@ -205,11 +205,11 @@ fn heartbeat(node: &Node, seq: u64, epoch_ends: Vec<CommitCertificate>) -> Heart
         .values()
         .cloned()
         .collect();
-    let past_halt = node.progress.borrow().past_halt.clone();
-    let tls_expiry = node.certificate.due(SystemTime::now());
+    let past_halt = node.block_progress.borrow().past_halt.clone();
+    let tls_expiry = node.rpc_certificate_expiry.due(SystemTime::now());
     let pool = node.txpool.stats();
-    let pool_epoch = node.pool_epoch.borrow().unwrap_or_default();
-    let history = node.history.report(status.damaged_blocks > 0);
+    let pool_epoch = node.last_pool_copy_epoch.borrow().unwrap_or_default();
+    let history = node.history_retention.report(status.damaged_blocks > 0);
 
     // Report the chain's parameters only if they differ from those of the genesis.
     let genesis_params = node.chain.spec().genesis_params().into();
@@ -240,15 +240,15 @@ fn heartbeat(node: &Node, seq: u64, epoch_ends: Vec<CommitCertificate>) -> Heart
         sequence_number: seq,
         height: status.height,
         oldest_block: node.chain.oldest_block(),
-        configured_oldest_block: Some(node.floor()),
+        configured_oldest_block: Some(node.lowest_height_to_hold()),
         // Read this after `oldest_block`: backfill marks blocks before it counts them as held.
-        damaged_block_ranges: node.gaps(),
+        damaged_block_ranges: node.unusable_blocks(),
         epoch: head.validators.epoch(),
         epoch_record_hash: Some(head.validators.record_hash()),
         leader: status.leader,
-        tx_pool_size: pool.count,
-        tx_pool_queued: pool.count - pool.executable,
-        is_data_directory_lost: node.data.has_vanished(),
+        tx_pool_size: pool.transaction_count,
+        tx_pool_queued: pool.transaction_count - pool.executable_count,
+        is_data_directory_lost: node.data_dir.has_vanished(),
         is_archive_node: node.keeps_all_state
             && status
                 .genesis_height
@@ -258,9 +258,9 @@ fn heartbeat(node: &Node, seq: u64, epoch_ends: Vec<CommitCertificate>) -> Heart
         reachable_peers: status.reachable_peers,
         syncing: is_behind(node, status.syncing, status.height),
         catch_up_progress: node.catching_up(),
-        resources: node.resources.read(),
+        resources: node.resource_meter.read(),
         last_commit_age_ms: status.last_commit_age_ms,
-        commit_stats: Some(node.commits.take_report(std::time::Instant::now())),
+        commit_stats: Some(node.commit_meter.take_report(std::time::Instant::now())),
         voting: status.voting,
         unfit_reason: status.unfit_reason,
         sealed_epoch: status.sealed_epoch,
@@ -272,7 +272,7 @@ fn heartbeat(node: &Node, seq: u64, epoch_ends: Vec<CommitCertificate>) -> Heart
 
 /// The facts whose changes are reported at once.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct UrgentFacts {
+struct UrgentHeartbeatFields {
     txpools_copied_up_to_epoch: Option<Epoch>,
     epoch: Epoch,
     is_voting: bool,
@@ -291,10 +291,10 @@ struct UrgentFacts {
     governance_proposal: Option<(Hash, usize, Option<String>)>,
 }
 
-impl UrgentFacts {
+impl UrgentHeartbeatFields {
     fn of(node: &Node) -> Self {
         let status = node.status();
-        let pool_epoch = *node.pool_epoch.borrow();
+        let pool_epoch = *node.last_pool_copy_epoch.borrow();
         Self {
             txpools_copied_up_to_epoch: pool_epoch,
             epoch: status.epoch,
@@ -329,8 +329,8 @@ async fn watch_changes(node: Arc<Node>, heartbeat_trigger: Arc<Notify>) -> anyho
     let mut engine = node.engine.status();
     let mut sync = node.sync.status();
     let mut peers = node.network.watch_peers();
-    let mut pool = node.pool_epoch.subscribe();
-    let mut reported_facts = UrgentFacts::of(&node);
+    let mut pool = node.last_pool_copy_epoch.subscribe();
+    let mut reported_facts = UrgentHeartbeatFields::of(&node);
 
     // Missing votes do not trigger the channels above, so check for them periodically.
     let mut silence_timer = ticks::every(SILENCE_CHECK_INTERVAL);
@@ -355,7 +355,7 @@ async fn watch_changes(node: Arc<Node>, heartbeat_trigger: Arc<Notify>) -> anyho
         sync.borrow_and_update();
         peers.borrow_and_update();
 
-        let current_facts = UrgentFacts::of(&node);
+        let current_facts = UrgentHeartbeatFields::of(&node);
         if current_facts != reported_facts {
             reported_facts = current_facts;
             heartbeat_trigger.notify_one();
@@ -377,7 +377,7 @@ async fn apply_updates(
     while let Some(update) = updates.recv().await {
         match update {
             PresenceUpdate::Registered(response) => {
-                node.trust.note_registry_epoch(response.epoch);
+                node.state_sync_trust.note_registry_epoch(response.epoch);
                 tracing::debug!(role = ?response.role, "registered");
                 node.engine.deliver_frontier_proofs(
                     response
@@ -386,7 +386,7 @@ async fn apply_updates(
                 );
             }
             PresenceUpdate::NewerEpoch(epoch) => {
-                node.trust.note_registry_epoch(epoch);
+                node.state_sync_trust.note_registry_epoch(epoch);
                 tracing::info!(%epoch, "the registry reports a newer epoch; sync will fetch it");
             }
             PresenceUpdate::Answered(health) => {
@@ -395,7 +395,7 @@ async fn apply_updates(
                         .frontier_proofs
                         .with_highest(health.highest_certificate),
                 );
-                node.sources
+                node.chain_data_sources
                     .set_stored_history(readers::offers(&client, health.old_block_offers));
                 peers.note_joining(&health.state_sync_priority_nodes);
                 if !health.is_still_ordered_not_to_vote {
@@ -453,7 +453,7 @@ async fn discover(
         // Addresses are needed only to dial. The list is empty until the first peers are admitted.
         let admitted_peers = node.network.peers();
         let is_fully_connected =
-            !admitted_peers.is_empty() && admitted_peers.iter().all(|peer| peer.connected);
+            !admitted_peers.is_empty() && admitted_peers.iter().all(|peer| peer.is_connected);
         if is_fully_connected {
             continue;
         }
@@ -491,7 +491,7 @@ async fn report_stalls(
         // Slow executions extend each of a round's three steps. Neither that extension nor the
         // pause between blocks is a failure.
         let stall_timeout =
-            consensus_timeout + 3 * engine.timeout_after_slow_execution + node.block_pause();
+            consensus_timeout + 3 * engine.timeout_after_slow_execution + node.min_block_interval();
         let stalled_for = engine
             .work_pending_since
             .map(|since| since.elapsed())

@@ -9,7 +9,7 @@ use alloy_consensus::Header;
 use alloy_primitives::{B256, keccak256};
 use axolotl_storage::{
     schema::Checkpoint,
-    state_store::{Pending, StateHistory, StateStore},
+    state_store::{PendingChanges, StateHistoryRetention, StateStore},
 };
 
 const CHECKPOINT: u64 = 15_000;
@@ -35,10 +35,10 @@ fn spent() -> [u64; 2] {
 
 fn add(store: &StateStore, entries: Range<u64>) {
     let checkpoint = Checkpoint {
-        genesis: B256::ZERO,
-        hash: Header::default().hash_slow(),
+        genesis_hash: B256::ZERO,
+        block_hash: Header::default().hash_slow(),
         header: Header::default(),
-        log_position: 0,
+        block_log_end: 0,
         validator_sets: Default::default(),
         newest_epoch_starts_at_next_block: false,
         record_due_in_next_block: None,
@@ -46,9 +46,9 @@ fn add(store: &StateStore, entries: Range<u64>) {
     };
     for first in entries.step_by(CHECKPOINT as usize) {
         let numbers = first..first + CHECKPOINT;
-        let pending = Pending {
-            transactions: numbers.map(|n| (hash(n), (n, 0))).collect(),
-            ..Pending::default()
+        let pending = PendingChanges {
+            transaction_positions: numbers.map(|n| (hash(n), (n, 0))).collect(),
+            ..PendingChanges::default()
         };
         store.commit(&pending, &checkpoint).unwrap();
     }
@@ -56,7 +56,7 @@ fn add(store: &StateStore, entries: Range<u64>) {
 
 /// Microseconds of a lookup, of the hashes from number `first` on.
 fn lookup_us(store: &StateStore, first: u64, is_there: bool) -> f64 {
-    let (_, base) = store.base().unwrap();
+    let (_, base) = store.checkpoint_view().unwrap();
     let started = Instant::now();
     for n in first..first + LOOKUPS {
         let found = black_box(base.possible_positions(&hash(n)).unwrap());
@@ -69,7 +69,7 @@ fn main() {
     let most = std::env::args().find_map(|argument| argument.parse().ok());
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("state.redb");
-    let store = StateStore::open(&path, CACHE_BYTES, StateHistory::All).unwrap();
+    let store = StateStore::open(&path, CACHE_BYTES, StateHistoryRetention::All).unwrap();
     store.begin_short_index();
     println!(
         "| Entries | bytes written for each | CPU for each | lookup | of a missing hash | file |"

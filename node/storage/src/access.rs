@@ -17,23 +17,23 @@ use std::{
 
 use axolotl_files::{FileError, create_private_dir};
 
-use self::overlay::Overlay;
+use self::overlay::CopyOnWriteFile;
 
 /// Whether writes reach the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Access {
+pub enum DiskAccess {
     /// Writes change the files on disk.
     ReadWrite,
     /// No file is created, changed or removed.
     ReadOnly,
 }
 
-impl Access {
+impl DiskAccess {
     /// Runs an operation that changes the disk, or skips it if access is read-only.
     ///
     /// # Errors
     /// When `change` fails.
-    pub fn change<T, E>(self, change: impl FnOnce() -> Result<T, E>) -> Result<(), E> {
+    pub fn if_writable<T, E>(self, change: impl FnOnce() -> Result<T, E>) -> Result<(), E> {
         match self {
             Self::ReadWrite => change().map(drop),
             Self::ReadOnly => Ok(()),
@@ -45,7 +45,7 @@ impl Access {
     /// # Errors
     /// When the directory cannot be created.
     pub fn create_dir(self, dir: &Path) -> Result<(), FileError> {
-        self.change(|| create_private_dir(dir))
+        self.if_writable(|| create_private_dir(dir))
     }
 
     /// Returns where the temporary files of a data directory go.
@@ -62,7 +62,7 @@ impl Access {
         options.read(true).write(true).create(true).mode(0o600);
         match self {
             Self::ReadWrite => options.open(path).map(DataFile::Direct),
-            Self::ReadOnly => Overlay::open(path).map(DataFile::Overlay),
+            Self::ReadOnly => CopyOnWriteFile::open(path).map(DataFile::Overlay),
         }
     }
 }
@@ -71,7 +71,7 @@ impl Access {
 #[derive(Debug)]
 pub(crate) enum DataFile {
     Direct(File),
-    Overlay(Overlay),
+    Overlay(CopyOnWriteFile),
 }
 
 impl DataFile {

@@ -46,13 +46,15 @@ use axolotl_common::{
 use axolotl_ledger::{BlockError, Receipt, TransactionError, receipts::ReceiptError};
 use parking_lot::Mutex;
 
-pub use self::marks::Marks;
+pub use self::marks::MissingDataMarks;
 use axolotl_files::FileError;
 
-use self::{heights::HeightIndex, oldest::OldestHeight};
+use self::{heights::HeightIndex, oldest::OldestBlockHeight};
 use super::{
-    Access,
-    record_log::{Item, LogError, LogOptions, LogReader, RecordLog, Stretch},
+    DiskAccess,
+    record_log::{
+        LogScanItem, RecordLog, RecordLogError, RecordLogOptions, RecordLogReader, UnreadableRange,
+    },
 };
 
 const INDEX_FILE: &str = "heights.idx";
@@ -73,9 +75,9 @@ const MAX_MOVED_BLOCKS: usize = 128;
 pub use axolotl_common::limits::MAX_BLOCK_RECORD_BYTES;
 
 /// Sizes of the block log.
-pub const BLOCK_LOG_OPTIONS: LogOptions = LogOptions {
-    access: Access::ReadWrite,
-    segment_bytes: SEGMENT_BYTES,
+pub const BLOCK_LOG_OPTIONS: RecordLogOptions = RecordLogOptions {
+    access: DiskAccess::ReadWrite,
+    max_segment_bytes: SEGMENT_BYTES,
     max_record_bytes: MAX_BLOCK_RECORD_BYTES,
 };
 
@@ -84,7 +86,7 @@ pub const BLOCK_LOG_OPTIONS: LogOptions = LogOptions {
 pub enum BlockLogError {
     /// The log failed.
     #[error(transparent)]
-    Log(LogError),
+    Log(RecordLogError),
     /// The record of this block is damaged.
     #[error("block {height} is damaged in the block log at position {position}: {why}")]
     Damaged {
@@ -93,16 +95,16 @@ pub enum BlockLogError {
         /// Position in the log; 0 when it is not known.
         position: u64,
         /// Cause.
-        why: RecordFault,
+        why: BlockRecordFault,
     },
 }
 
 /// A fault of a block's record.
 #[derive(Clone, Debug, thiserror::Error)]
-pub enum RecordFault {
+pub enum BlockRecordFault {
     /// The log cannot read the record.
     #[error(transparent)]
-    Log(Arc<LogError>),
+    Log(Arc<RecordLogError>),
     /// There is no record.
     #[error("it has no readable record")]
     Missing,
@@ -153,13 +155,13 @@ impl From<FileError> for BlockLogError {
     }
 }
 
-impl From<BlockError> for RecordFault {
+impl From<BlockError> for BlockRecordFault {
     fn from(error: BlockError) -> Self {
         Self::Block(Box::new(error))
     }
 }
 
-impl From<TransactionError> for RecordFault {
+impl From<TransactionError> for BlockRecordFault {
     fn from(error: TransactionError) -> Self {
         Self::Transaction(Box::new(error))
     }
@@ -181,16 +183,16 @@ impl BlockRecord {
     ///
     /// # Errors
     /// When the bytes are not the record of a block.
-    pub fn parse(stored: Vec<u8>) -> Result<Self, RecordFault> {
+    pub fn parse(stored: Vec<u8>) -> Result<Self, BlockRecordFault> {
         let payload = match stored.first() {
             Some(&compression::VERSION) => compression::decompress(&stored)?,
             _ => stored,
         };
         let prefix = payload
             .first_chunk::<PREFIX_BYTES>()
-            .ok_or(RecordFault::Short)?;
+            .ok_or(BlockRecordFault::Short)?;
         if prefix[0] != VERSION {
-            return Err(RecordFault::Version);
+            return Err(BlockRecordFault::Version);
         }
 
         let u32_at = |offset: usize| {
@@ -210,7 +212,7 @@ impl BlockRecord {
         if senders_start > payload.len()
             || !(payload.len() - senders_start).is_multiple_of(SENDER_BYTES)
         {
-            return Err(RecordFault::Lengths);
+            return Err(BlockRecordFault::Lengths);
         }
 
         Ok(Self {
@@ -236,8 +238,8 @@ impl BlockRecord {
     ///
     /// # Errors
     /// When it cannot be decoded.
-    pub fn header(&self) -> Result<Header, RecordFault> {
-        let undecodable = |error| RecordFault::from(BlockError::from(error));
+    pub fn header(&self) -> Result<Header, BlockRecordFault> {
+        let undecodable = |error| BlockRecordFault::from(BlockError::from(error));
         let mut items = RlpHeader::decode_bytes(&mut self.block(), true).map_err(undecodable)?;
         Header::decode(&mut items).map_err(undecodable)
     }
@@ -246,17 +248,17 @@ impl BlockRecord {
     ///
     /// # Errors
     /// When it cannot be decoded.
-    pub fn proof(&self) -> Result<FinalityProof, RecordFault> {
+    pub fn proof(&self) -> Result<FinalityProof, BlockRecordFault> {
         let start = PREFIX_BYTES + self.block_len;
         legacy::decode_proof(&self.payload[start..start + self.proof_len])
-            .map_err(|e| RecordFault::Proof(Arc::new(e)))
+            .map_err(|e| BlockRecordFault::Proof(Arc::new(e)))
     }
 
     /// Decodes the receipts. Returns `None` if the block was repaired and no peer had them.
     ///
     /// # Errors
     /// When they cannot be decoded.
-    pub fn receipts(&self) -> Result<Option<Vec<Receipt>>, RecordFault> {
+    pub fn receipts(&self) -> Result<Option<Vec<Receipt>>, BlockRecordFault> {
         self.encoded_receipts().map(decode_receipts).transpose()
     }
 
@@ -309,14 +311,14 @@ pub fn encode_receipts(receipts: &[Receipt]) -> Vec<u8> {
 ///
 /// # Errors
 /// When the bytes are not encoded receipts.
-pub fn decode_receipts(bytes: &[u8]) -> Result<Vec<Receipt>, RecordFault> {
+pub fn decode_receipts(bytes: &[u8]) -> Result<Vec<Receipt>, BlockRecordFault> {
     split_receipts(bytes)
         .map(|encoded| Ok(Receipt::decode(encoded?)?))
         .collect()
 }
 
 /// Returns stored receipts one by one, still encoded. An error is the last item.
-pub fn split_receipts(mut bytes: &[u8]) -> impl Iterator<Item = Result<&[u8], RecordFault>> {
+pub fn split_receipts(mut bytes: &[u8]) -> impl Iterator<Item = Result<&[u8], BlockRecordFault>> {
     std::iter::from_fn(move || {
         if bytes.is_empty() {
             return None;
@@ -327,7 +329,7 @@ pub fn split_receipts(mut bytes: &[u8]) -> impl Iterator<Item = Result<&[u8], Re
             .split_first_chunk::<4>()
             .and_then(|(length, rest)| rest.split_at_checked(u32::from_le_bytes(*length) as usize));
         let Some((receipt, rest)) = split else {
-            return Some(Err(RecordFault::ReceiptsCut));
+            return Some(Err(BlockRecordFault::ReceiptsCut));
         };
         bytes = rest;
         Some(Ok(receipt))
@@ -361,11 +363,11 @@ pub fn raw_transactions(block: &[u8]) -> Result<Vec<&[u8]>, alloy_rlp::Error> {
 
 /// A block to append.
 #[derive(Clone, Copy, Debug)]
-pub struct NewBlock<'a> {
+pub struct BlockToAppend<'a> {
     /// Height of the block.
     pub height: Height,
     /// The block's bytes.
-    pub block: &'a [u8],
+    pub encoded_block: &'a [u8],
     /// The proof that it is final.
     pub proof: &'a FinalityProof,
     /// Its receipts; `None` when it replaces a damaged record and no peer had them.
@@ -376,29 +378,29 @@ pub struct NewBlock<'a> {
 
 /// Findings of opening the block log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct BlockLogReport {
+pub struct BlockLogOpenReport {
     /// The torn tail that was cut.
-    pub cut: Option<Stretch>,
+    pub truncated_tail: Option<UnreadableRange>,
     /// Damage in the part of the log that was written after the checkpoint.
-    pub damage: Vec<Stretch>,
+    pub damaged_ranges: Vec<UnreadableRange>,
     /// The first and last height of each gap above the checkpoint: heights that have no readable
     /// record although later ones do.
-    pub missing: Vec<(Height, Height)>,
+    pub missing_height_ranges: Vec<(Height, Height)>,
     /// Whether the index was rebuilt from the whole log.
-    pub rebuilt: bool,
+    pub is_index_rebuilt: bool,
     /// Whether the oldest block was taken from the index. It is not stored until
     /// [`BlockLog::set_oldest`] confirms or raises it.
-    pub recounted: bool,
+    pub is_oldest_height_inferred: bool,
 }
 
 /// The block log of a data directory.
 #[derive(Debug)]
 pub struct BlockLog {
     log: Mutex<RecordLog>,
-    reader: LogReader,
+    reader: RecordLogReader,
     index: HeightIndex,
-    oldest: OldestHeight,
-    marks: Marks,
+    oldest_height: OldestBlockHeight,
+    missing_data_marks: MissingDataMarks,
     is_compressing: AtomicBool,
 }
 
@@ -410,11 +412,11 @@ impl BlockLog {
     /// When a file operation fails.
     pub fn open(
         dir: &Path,
-        options: LogOptions,
+        options: RecordLogOptions,
         origin: Origin,
         checkpoint: Height,
         position: u64,
-    ) -> Result<(Self, BlockLogReport), LogError> {
+    ) -> Result<(Self, BlockLogOpenReport), RecordLogError> {
         options.access.create_dir(dir)?;
         let index = HeightIndex::open(&dir.join(INDEX_FILE), origin, options.access)?;
 
@@ -456,12 +458,12 @@ impl BlockLog {
             index.set(checkpoint, 0)?;
         }
 
-        let stored_oldest = OldestHeight::stored(dir);
+        let stored_oldest = OldestBlockHeight::stored(dir);
         let oldest = match stored_oldest {
             Some(height) => height,
             None => infer_oldest(&indexed_blocks(&log, &index)?, origin, checkpoint),
         };
-        let oldest = OldestHeight::new(dir, options.access, oldest);
+        let oldest = OldestBlockHeight::new(dir, options.access, oldest);
         let is_new = index.top() == origin.height();
         if is_new && stored_oldest.is_none() {
             oldest.set(origin.first_block())?;
@@ -479,12 +481,12 @@ impl BlockLog {
             }
         }
 
-        let report = BlockLogReport {
-            cut: log_report.cut,
-            damage: log_report.damage,
-            missing,
-            rebuilt: !is_indexed,
-            recounted: stored_oldest.is_none() && !is_new,
+        let report = BlockLogOpenReport {
+            truncated_tail: log_report.truncated_tail,
+            damaged_ranges: log_report.damaged_ranges,
+            missing_height_ranges: missing,
+            is_index_rebuilt: !is_indexed,
+            is_oldest_height_inferred: stored_oldest.is_none() && !is_new,
         };
         Ok((Self::new(dir, options.access, log, index, oldest)?, report))
     }
@@ -494,12 +496,12 @@ impl BlockLog {
     ///
     /// # Errors
     /// When a file cannot be read.
-    pub fn inspect(dir: &Path, origin: Origin) -> Result<(Self, BlockRanges), LogError> {
-        let access = Access::ReadOnly;
+    pub fn inspect(dir: &Path, origin: Origin) -> Result<(Self, BlockRanges), RecordLogError> {
+        let access = DiskAccess::ReadOnly;
         let index = HeightIndex::open(&dir.join(INDEX_FILE), origin, access)?;
         let is_indexed = index.top() > origin.height();
         let scan_from = if is_indexed { u64::MAX } else { 0 };
-        let options = LogOptions {
+        let options = RecordLogOptions {
             access,
             ..BLOCK_LOG_OPTIONS
         };
@@ -516,27 +518,28 @@ impl BlockLog {
             return Err(error.into());
         }
 
-        let blocks = match OldestHeight::stored(dir) {
+        let blocks = match OldestBlockHeight::stored(dir) {
             Some(oldest) => BlockRanges::of(oldest, index.top()),
             None => indexed_blocks(&log, &index)?,
         };
-        let oldest = OldestHeight::new(dir, access, blocks.first().unwrap_or(origin.first_block()));
+        let oldest =
+            OldestBlockHeight::new(dir, access, blocks.first().unwrap_or(origin.first_block()));
         Ok((Self::new(dir, access, log, index, oldest)?, blocks))
     }
 
     fn new(
         dir: &Path,
-        access: Access,
+        access: DiskAccess,
         log: RecordLog,
         index: HeightIndex,
-        oldest: OldestHeight,
-    ) -> Result<Self, LogError> {
+        oldest: OldestBlockHeight,
+    ) -> Result<Self, RecordLogError> {
         Ok(Self {
-            marks: Marks::open(dir, access, index.top())?,
+            missing_data_marks: MissingDataMarks::open(dir, access, index.top())?,
             reader: log.reader(),
             log: Mutex::new(log),
             index,
-            oldest,
+            oldest_height: oldest,
             is_compressing: AtomicBool::new(false),
         })
     }
@@ -562,22 +565,22 @@ impl BlockLog {
     }
 
     /// Returns the marks that say which certificates are unverified and which receipts are missing.
-    pub fn marks(&self) -> &Marks {
-        &self.marks
+    pub fn marks(&self) -> &MissingDataMarks {
+        &self.missing_data_marks
     }
 
     /// Returns whether a record of this height was ever written, without reading it.
     ///
     /// # Errors
     /// When the index cannot be read.
-    pub fn has(&self, height: Height) -> Result<bool, LogError> {
+    pub fn has(&self, height: Height) -> Result<bool, RecordLogError> {
         Ok(self.index.get(height)?.is_some())
     }
 
     /// Returns the height from which on every block is kept. This is the chain's first block if
     /// none was dropped.
     pub fn oldest(&self) -> Height {
-        self.oldest.get()
+        self.oldest_height.get()
     }
 
     /// Returns the lowest height to pass to [`Self::drop_below`] in order to free `bytes`, or as
@@ -585,7 +588,7 @@ impl BlockLog {
     ///
     /// # Errors
     /// When the index cannot be read.
-    pub fn height_freeing(&self, bytes: u64) -> Result<Height, LogError> {
+    pub fn height_to_free(&self, bytes: u64) -> Result<Height, RecordLogError> {
         let (segments, _) = self.reader.bounds();
         let (Some(first), Some(last)) = (segments.first(), segments.last()) else {
             return Ok(self.oldest());
@@ -623,7 +626,7 @@ impl BlockLog {
         &self,
         height: Height,
         stays: &dyn Fn(&BlockRecord) -> bool,
-    ) -> Result<bool, LogError> {
+    ) -> Result<bool, RecordLogError> {
         let Some(position) = self.index.get(height)? else {
             return Ok(false);
         };
@@ -658,7 +661,7 @@ impl BlockLog {
 
         // Copy the blocks that must survive to the end of the log.
         for item in self.reader.records(0) {
-            let Item::Record(record) = item? else {
+            let LogScanItem::Record(record) = item? else {
                 // Damage does not matter in a segment that is about to be removed.
                 continue;
             };
@@ -690,7 +693,7 @@ impl BlockLog {
         // Remove the segments last, once the copies, the index and the oldest height are durable.
         self.sync()?;
         self.index.sync()?;
-        self.oldest.set(Height(new_oldest))?;
+        self.oldest_height.set(Height(new_oldest))?;
         self.log.lock().drop_below(boundary)?;
         Ok(true)
     }
@@ -699,8 +702,8 @@ impl BlockLog {
     ///
     /// # Errors
     /// When the file cannot be written.
-    pub fn set_oldest(&self, height: Height) -> Result<(), LogError> {
-        Ok(self.oldest.set(height)?)
+    pub fn set_oldest(&self, height: Height) -> Result<(), RecordLogError> {
+        Ok(self.oldest_height.set(height)?)
     }
 
     /// Returns whether a block whose record cannot be read was dropped.
@@ -729,20 +732,20 @@ impl BlockLog {
     ///
     /// # Errors
     /// Every error is final: the process must end.
-    pub fn append(&self, new: &NewBlock<'_>) -> Result<(), LogError> {
+    pub fn append(&self, new: &BlockToAppend<'_>) -> Result<(), RecordLogError> {
         let proof = borsh::to_vec(new.proof).expect("writing to a Vec does not fail");
         let receipts = new.receipts.map(encode_receipts);
 
         let mut prefix = [0; PREFIX_BYTES];
         prefix[0] = VERSION;
         prefix[1..9].copy_from_slice(&new.height.0.to_le_bytes());
-        prefix[9..13].copy_from_slice(&(new.block.len() as u32).to_le_bytes());
+        prefix[9..13].copy_from_slice(&(new.encoded_block.len() as u32).to_le_bytes());
         prefix[13..17].copy_from_slice(&(proof.len() as u32).to_le_bytes());
         let receipts_len = receipts.as_ref().map_or(NO_RECEIPTS, |r| r.len() as u32);
         prefix[17..21].copy_from_slice(&receipts_len.to_le_bytes());
 
         let receipts = receipts.unwrap_or_default();
-        let mut parts: Vec<&[u8]> = vec![&prefix, new.block, &proof, &receipts];
+        let mut parts: Vec<&[u8]> = vec![&prefix, new.encoded_block, &proof, &receipts];
         parts.extend(new.senders.iter().map(|sender| sender.as_slice()));
         let stored = self.stored_form(parts.concat());
         let encoded_failures = new.receipts.and_then(axolotl_ledger::failures::encode);
@@ -759,7 +762,7 @@ impl BlockLog {
     ///
     /// # Errors
     /// Every error is final: the process must end.
-    pub fn sync(&self) -> Result<(), LogError> {
+    pub fn sync(&self) -> Result<(), RecordLogError> {
         self.log.lock().sync()
     }
 
@@ -769,7 +772,7 @@ impl BlockLog {
     ///
     /// # Errors
     /// When the sync fails.
-    pub fn sync_index(&self) -> Result<(), LogError> {
+    pub fn sync_index(&self) -> Result<(), RecordLogError> {
         self.sync()?;
         Ok(self.index.sync()?)
     }
@@ -784,7 +787,7 @@ impl BlockLog {
         }
 
         let position = self.index.get(height)?.unwrap_or(0);
-        let damaged = |why: RecordFault| BlockLogError::Damaged {
+        let damaged = |why: BlockRecordFault| BlockLogError::Damaged {
             height,
             position,
             why,
@@ -795,7 +798,7 @@ impl BlockLog {
             return Ok(None);
         }
         if position == 0 {
-            return Err(damaged(RecordFault::Missing));
+            return Err(damaged(BlockRecordFault::Missing));
         }
 
         let read = self.reader.read(position);
@@ -803,7 +806,7 @@ impl BlockLog {
             return Ok(None);
         }
         let payload = read.map_err(|e| match e {
-            LogError::Damaged { .. } => damaged(RecordFault::Log(Arc::new(e))),
+            RecordLogError::Damaged { .. } => damaged(BlockRecordFault::Log(Arc::new(e))),
             other => BlockLogError::Log(other),
         })?;
 
@@ -811,7 +814,7 @@ impl BlockLog {
         if record.height == height {
             Ok(Some(record))
         } else {
-            Err(damaged(RecordFault::OtherBlock(record.height)))
+            Err(damaged(BlockRecordFault::OtherBlock(record.height)))
         }
     }
 
@@ -820,7 +823,7 @@ impl BlockLog {
     ///
     /// # Errors
     /// When a file cannot be read.
-    pub fn failures(&self, height: Height) -> Result<Option<Vec<u8>>, LogError> {
+    pub fn failures(&self, height: Height) -> Result<Option<Vec<u8>>, RecordLogError> {
         let Some(position) = self.index.get(height)? else {
             return Ok(None);
         };
@@ -834,7 +837,7 @@ impl BlockLog {
     ///
     /// # Errors
     /// When the log cannot be opened.
-    pub fn break_writes(&self) -> Result<(), LogError> {
+    pub fn break_writes(&self) -> Result<(), RecordLogError> {
         self.log.lock().break_writes()
     }
 }

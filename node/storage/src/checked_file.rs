@@ -44,7 +44,7 @@ use parking_lot::{Mutex, MutexGuard, RwLock};
 use redb::StorageBackend;
 
 use self::checksums::ChecksumCache;
-use crate::access::{Access, DataFile};
+use crate::access::{DataFile, DiskAccess};
 
 /// redb's page size. Except for the header, redb reads and writes only whole blocks.
 const BLOCK_BYTES: usize = 4_096;
@@ -61,39 +61,39 @@ const MAX_BLOCKS_PER_WRITE: usize = 32;
 /// A block that is not what was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the block at byte {offset} is missing or fails its checksum")]
-pub struct DamagedBlock {
+pub struct DamagedFileBlock {
     /// The offset in the file, in bytes.
     pub offset: u64,
 }
 
 /// The first damage that was found in a file, if any was.
-pub type FoundDamage = Arc<OnceLock<DamagedBlock>>;
+pub type FoundDamage = Arc<OnceLock<DamagedFileBlock>>;
 
 /// A file with a checksum beside each block.
 #[derive(Debug)]
-pub(crate) struct CheckedFile {
+pub(crate) struct ChecksummedFile {
     file: DataFile,
     first_damage: FoundDamage,
     /// The writer's lock, held while blocks or checksums are changed or written out. Readers never
     /// take it, and so never wait for a write. It guards the numbers of the blocks that were
     /// written since the last flush.
-    writer: Mutex<HashSet<u64>>,
+    blocks_written_since_flush: Mutex<HashSet<u64>>,
     /// Blocks that are not in the file yet, by number.
-    unwritten: RwLock<BTreeMap<u64, Box<[u8]>>>,
+    unwritten_blocks: RwLock<BTreeMap<u64, Box<[u8]>>>,
     checksums: Mutex<ChecksumCache>,
 }
 
-impl CheckedFile {
+impl ChecksummedFile {
     /// Opens or creates a file.
     ///
     /// # Errors
     /// When the file cannot be opened.
-    pub(crate) fn open(path: &Path, access: Access) -> io::Result<Self> {
+    pub(crate) fn open(path: &Path, access: DiskAccess) -> io::Result<Self> {
         Ok(Self {
             file: access.open(path)?,
             first_damage: FoundDamage::default(),
-            writer: Mutex::default(),
-            unwritten: RwLock::default(),
+            blocks_written_since_flush: Mutex::default(),
+            unwritten_blocks: RwLock::default(),
             checksums: Mutex::default(),
         })
     }
@@ -120,7 +120,7 @@ impl CheckedFile {
     }
 
     fn read_block(&self, block: u64, out: &mut [u8]) -> io::Result<()> {
-        let unwritten = self.unwritten.read();
+        let unwritten = self.unwritten_blocks.read();
         if let Some(data) = unwritten.get(&block) {
             out.copy_from_slice(data);
             return Ok(());
@@ -129,15 +129,21 @@ impl CheckedFile {
 
         let offsets = file_offsets(block);
         let mut sum = [0; CHECKSUM_BYTES];
-        let read = self.file.read_exact_at(out, offsets.data).and_then(|()| {
-            sum = self.checksums.lock().get(&self.file, offsets.checksum)?;
-            Ok(())
-        });
-        self.check(block, offsets.data, read, out, &sum)
+        let read = self
+            .file
+            .read_exact_at(out, offsets.data_offset)
+            .and_then(|()| {
+                sum = self
+                    .checksums
+                    .lock()
+                    .get(&self.file, offsets.checksum_offset)?;
+                Ok(())
+            });
+        self.check(block, offsets.data_offset, read, out, &sum)
     }
 
     fn write_block(&self, block: u64, data: &[u8]) -> io::Result<()> {
-        let mut writer = self.writer.lock();
+        let mut writer = self.blocks_written_since_flush.lock();
 
         // Skip a write that changes nothing: at a commit, redb rewrites each leaf that has left its
         // cache. Compare only blocks that were written since the last flush, because after a failed
@@ -150,7 +156,7 @@ impl CheckedFile {
             }
         }
 
-        let is_full = self.unwritten.write().len() >= MAX_UNWRITTEN_BLOCKS;
+        let is_full = self.unwritten_blocks.write().len() >= MAX_UNWRITTEN_BLOCKS;
         if is_full {
             self.write_pending_blocks(&writer)?;
             if self.checksums.lock().is_full() {
@@ -161,17 +167,17 @@ impl CheckedFile {
             self.file.sync_data()?;
         }
 
-        self.unwritten.write().insert(block, data.into());
+        self.unwritten_blocks.write().insert(block, data.into());
         writer.insert(block);
         Ok(())
     }
 
     /// Writes the queued blocks to the file. After an error, all of them stay queued.
     fn write_pending_blocks(&self, _writer: &MutexGuard<'_, HashSet<u64>>) -> io::Result<()> {
-        let unwritten = self.unwritten.read();
+        let unwritten = self.unwritten_blocks.read();
         let blocks: Vec<(u64, &[u8])> = unwritten.iter().map(|(n, data)| (*n, &**data)).collect();
         let adjacent_runs = blocks.chunk_by(|(block, _), (next, _)| {
-            file_offsets(*block).data + BLOCK_BYTES as u64 == file_offsets(*next).data
+            file_offsets(*block).data_offset + BLOCK_BYTES as u64 == file_offsets(*next).data_offset
         });
 
         let mut buffer = Vec::new();
@@ -182,19 +188,19 @@ impl CheckedFile {
             }
             let (first_block, _) = run[0];
             self.file
-                .write_all_at(&buffer, file_offsets(first_block).data)?;
+                .write_all_at(&buffer, file_offsets(first_block).data_offset)?;
 
             for (block, data) in run {
                 let sum = checksum(*block, data);
                 self.checksums
                     .lock()
-                    .set(&self.file, file_offsets(*block).checksum, sum)?;
+                    .set(&self.file, file_offsets(*block).checksum_offset, sum)?;
             }
         }
         drop(unwritten);
 
         // Free the blocks after the lock is released, so that readers do not wait for that.
-        let written = mem::take(&mut *self.unwritten.write());
+        let written = mem::take(&mut *self.unwritten_blocks.write());
         drop(written);
         Ok(())
     }
@@ -212,7 +218,7 @@ impl CheckedFile {
 
     /// Hands all queued blocks and checksums to the operating system, without a sync.
     fn flush(&self) -> io::Result<()> {
-        let mut writer = self.writer.lock();
+        let mut writer = self.blocks_written_since_flush.lock();
         *writer = HashSet::new();
         self.write_pending_blocks(&writer)?;
         self.write_checksums(&writer)
@@ -236,7 +242,7 @@ impl CheckedFile {
 
     /// Records damage at an offset of the file, and always returns it as an error.
     fn report_damage(&self, offset: u64) -> io::Result<()> {
-        let damage = DamagedBlock { offset };
+        let damage = DamagedFileBlock { offset };
         // Only the first damage is kept.
         let _ = self.first_damage.set(damage);
         self.mark_damaged()?;
@@ -307,23 +313,23 @@ fn covered_blocks(offset: u64, length: usize) -> io::Result<std::ops::Range<u64>
 }
 
 /// Where a block and its checksum lie in the file, in bytes.
-struct BlockOffsets {
-    data: u64,
-    checksum: u64,
+struct FileBlockOffsets {
+    data_offset: u64,
+    checksum_offset: u64,
 }
 
 /// Returns the offsets of a block. `block` must not be 0, which is the header.
-fn file_offsets(block: u64) -> BlockOffsets {
+fn file_offsets(block: u64) -> FileBlockOffsets {
     let group = (block - 1) / GROUP_BLOCKS;
     let index_in_group = (block - 1) % GROUP_BLOCKS;
     let group_start = (1 + group * (1 + GROUP_BLOCKS)) * BLOCK_BYTES as u64;
-    BlockOffsets {
-        data: group_start + (1 + index_in_group) * BLOCK_BYTES as u64,
-        checksum: group_start + index_in_group * CHECKSUM_BYTES as u64,
+    FileBlockOffsets {
+        data_offset: group_start + (1 + index_in_group) * BLOCK_BYTES as u64,
+        checksum_offset: group_start + index_in_group * CHECKSUM_BYTES as u64,
     }
 }
 
-impl StorageBackend for CheckedFile {
+impl StorageBackend for ChecksummedFile {
     fn len(&self) -> io::Result<u64> {
         let length = self.file.len()?;
         let Some(blocks_after_header) = (length / BLOCK_BYTES as u64).checked_sub(1) else {
@@ -356,7 +362,7 @@ impl StorageBackend for CheckedFile {
         let file_len = if last_block == 0 {
             len
         } else {
-            file_offsets(last_block).data + BLOCK_BYTES as u64
+            file_offsets(last_block).data_offset + BLOCK_BYTES as u64
         };
         self.file.set_len(file_len)
     }
@@ -403,7 +409,7 @@ mod tests {
     #[test]
     fn lengths_and_data_round_trip_and_an_unwritten_block_is_damage() {
         let dir = tempfile::tempdir().unwrap();
-        let file = CheckedFile::open(&dir.path().join("file"), Access::ReadWrite).unwrap();
+        let file = ChecksummedFile::open(&dir.path().join("file"), DiskAccess::ReadWrite).unwrap();
         let block = BLOCK_BYTES as u64;
         for blocks in [0, 1, 2, 3, 1_024, 1_025, 1_026, 1_027, 5_000] {
             file.set_len(blocks * block).unwrap();
@@ -430,11 +436,12 @@ mod tests {
     #[test]
     fn a_repeated_write_is_skipped_until_the_next_sync() {
         let dir = tempfile::tempdir().unwrap();
-        let file = CheckedFile::open(&dir.path().join("file"), Access::ReadWrite).unwrap();
+        let file = ChecksummedFile::open(&dir.path().join("file"), DiskAccess::ReadWrite).unwrap();
         let is_written = |byte| {
             file.write_block(1, &[byte; BLOCK_BYTES]).unwrap();
-            let is_queued = !file.unwritten.read().is_empty();
-            file.write_pending_blocks(&file.writer.lock()).unwrap();
+            let is_queued = !file.unwritten_blocks.read().is_empty();
+            file.write_pending_blocks(&file.blocks_written_since_flush.lock())
+                .unwrap();
             is_queued
         };
         file.set_len(2 * BLOCK_BYTES as u64).unwrap();
@@ -446,12 +453,13 @@ mod tests {
     #[test]
     fn a_block_is_read_as_it_was_written_last_and_is_in_the_file_after_a_sync() {
         let dir = tempfile::tempdir().unwrap();
-        let open = || CheckedFile::open(&dir.path().join("file"), Access::ReadWrite).unwrap();
+        let open =
+            || ChecksummedFile::open(&dir.path().join("file"), DiskAccess::ReadWrite).unwrap();
         // Neighbours across the end of a group, then one block in each of more groups than memory holds.
         let scattered = (3..600).map(|group| group * GROUP_BLOCKS);
         let blocks: Vec<u64> = (900..2_100).rev().chain(scattered).collect();
         let data = |block: u64, pass: u64| (block + pass).to_le_bytes().repeat(BLOCK_BYTES / 8);
-        let check = |file: &CheckedFile, pass| {
+        let check = |file: &ChecksummedFile, pass| {
             let mut read = vec![0; BLOCK_BYTES];
             for block in &blocks {
                 file.read(block * BLOCK_BYTES as u64, &mut read).unwrap();
@@ -477,7 +485,7 @@ mod tests {
         const TABLE: redb::TableDefinition<'_, u64, &[u8]> = redb::TableDefinition::new("table");
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("file");
-        let open = || CheckedFile::open(&path, Access::ReadWrite).unwrap();
+        let open = || ChecksummedFile::open(&path, DiskAccess::ReadWrite).unwrap();
         let database = redb::Builder::new().create_with_backend(open()).unwrap();
         let (file, mut lengths) = (open(), Vec::new());
         for bytes in [0, 1 << 20, 9 << 20, 0, 0, 0, 0] {

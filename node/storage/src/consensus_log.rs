@@ -9,7 +9,7 @@
 //! and at least [`MIN_KEPT_HEIGHTS`].
 //!
 //! One record is never dropped: the *kept record*, which is the last one appended with
-//! [`ConsensusLog::append_kept`]. It lies in the log like any other, and also in a file of its own
+//! [`ConsensusLog::append_pinned`]. It lies in the log like any other, and also in a file of its own
 //! (magic, CRC-32C, epoch, height, record). The sync that makes the record durable replaces that
 //! file as a whole. A seal, a validator's promise to stop voting in an epoch, is such a record.
 
@@ -23,11 +23,14 @@ use axolotl_common::{
     limits::{MAX_MAX_BLOCK_BYTES, MAX_MESSAGE_OVERHEAD, RLP_HEAD_BYTES},
     membership::MAX_RECORD_BYTES,
 };
-use axolotl_files::{read_if_there, write_atomic};
+use axolotl_files::{read_if_exists, write_atomic};
 
 use super::{
-    Access,
-    record_log::{Item, LogError, LogOptions, LogReader, OpenReport, RecordLog, Records, Stretch},
+    DiskAccess,
+    record_log::{
+        LogOpenReport, LogScan, LogScanItem, RecordLog, RecordLogError, RecordLogOptions,
+        RecordLogReader, UnreadableRange,
+    },
 };
 
 /// How many heights below the newest keep their records while blocks are small.
@@ -57,9 +60,9 @@ const PREFIX_BYTES: usize = 16;
 const KEPT_FILE: &str = "kept";
 const KEPT_MAGIC: &[u8] = b"AXKEPT1\0";
 
-const OPTIONS: LogOptions = LogOptions {
-    access: Access::ReadWrite,
-    segment_bytes: SEGMENT_BYTES,
+const OPTIONS: RecordLogOptions = RecordLogOptions {
+    access: DiskAccess::ReadWrite,
+    max_segment_bytes: SEGMENT_BYTES,
     max_record_bytes: MAX_CONSENSUS_RECORD_BYTES + PREFIX_BYTES,
 };
 
@@ -71,7 +74,7 @@ pub struct ConsensusRecord {
     /// Height that it belongs to.
     pub height: Height,
     /// The appended bytes.
-    pub bytes: Vec<u8>,
+    pub payload: Vec<u8>,
 }
 
 impl ConsensusRecord {
@@ -81,7 +84,7 @@ impl ConsensusRecord {
         Some(Self {
             epoch,
             height,
-            bytes: payload,
+            payload,
         })
     }
 }
@@ -99,14 +102,14 @@ fn parse_prefix(payload: &[u8]) -> Option<(Epoch, Height)> {
 #[derive(Debug)]
 pub struct ConsensusLog {
     log: RecordLog,
-    options: LogOptions,
+    options: RecordLogOptions,
     /// Height of the first record of each segment that has one.
     first_height_by_segment: BTreeMap<u64, Height>,
     /// The record that is never dropped.
-    kept: Option<ConsensusRecord>,
-    kept_path: PathBuf,
+    pinned_record: Option<ConsensusRecord>,
+    pinned_record_path: PathBuf,
     /// Whether the kept record waits for its sync.
-    is_kept_unsynced: bool,
+    is_pinned_record_unsynced: bool,
 }
 
 impl ConsensusLog {
@@ -115,7 +118,7 @@ impl ConsensusLog {
     ///
     /// # Errors
     /// When a file operation fails.
-    pub fn open(dir: &Path) -> Result<(Self, OpenReport), LogError> {
+    pub fn open(dir: &Path) -> Result<(Self, LogOpenReport), RecordLogError> {
         Self::open_with(dir, OPTIONS)
     }
 
@@ -123,13 +126,16 @@ impl ConsensusLog {
     ///
     /// # Errors
     /// When a file cannot be read.
-    pub fn inspect(dir: &Path) -> Result<Self, LogError> {
-        let access = Access::ReadOnly;
-        Ok(Self::open_with(dir, LogOptions { access, ..OPTIONS })?.0)
+    pub fn inspect(dir: &Path) -> Result<Self, RecordLogError> {
+        let access = DiskAccess::ReadOnly;
+        Ok(Self::open_with(dir, RecordLogOptions { access, ..OPTIONS })?.0)
     }
 
-    fn open_with(dir: &Path, options: LogOptions) -> Result<(Self, OpenReport), LogError> {
-        let (segments, _) = LogReader::open(dir, options)?.bounds();
+    fn open_with(
+        dir: &Path,
+        options: RecordLogOptions,
+    ) -> Result<(Self, LogOpenReport), RecordLogError> {
+        let (segments, _) = RecordLogReader::open(dir, options)?.bounds();
         let newest_segment = segments.last().copied().unwrap_or(0);
         let (log, mut report) = RecordLog::open(dir, options, newest_segment, &mut |_| {})?;
 
@@ -146,9 +152,9 @@ impl ConsensusLog {
             log,
             options,
             first_height_by_segment,
-            kept: read_kept(&kept_path, &mut report)?,
-            kept_path,
-            is_kept_unsynced: false,
+            pinned_record: read_kept(&kept_path, &mut report)?,
+            pinned_record_path: kept_path,
+            is_pinned_record_unsynced: false,
         };
         Ok((log, report))
     }
@@ -157,14 +163,19 @@ impl ConsensusLog {
     ///
     /// # Errors
     /// See [`RecordLog::append`].
-    pub fn append(&mut self, epoch: Epoch, height: Height, bytes: &[u8]) -> Result<(), LogError> {
+    pub fn append(
+        &mut self,
+        epoch: Epoch,
+        height: Height,
+        bytes: &[u8],
+    ) -> Result<(), RecordLogError> {
         let epoch_bytes = epoch.0.to_le_bytes();
         let height_bytes = height.0.to_le_bytes();
         self.log
             .append_buffered(&[&epoch_bytes, &height_bytes, bytes])?;
 
         // Prune only when this record is the first of its segment.
-        let segment = self.log.segment();
+        let segment = self.log.active_segment_start();
         if let Entry::Vacant(first) = self.first_height_by_segment.entry(segment) {
             first.insert(height);
             self.drop_old(height)?;
@@ -177,52 +188,52 @@ impl ConsensusLog {
     ///
     /// # Errors
     /// See [`RecordLog::append`].
-    pub fn append_kept(
+    pub fn append_pinned(
         &mut self,
         epoch: Epoch,
         height: Height,
         bytes: &[u8],
-    ) -> Result<(), LogError> {
+    ) -> Result<(), RecordLogError> {
         self.append(epoch, height, bytes)?;
-        self.is_kept_unsynced = true;
-        self.kept = Some(ConsensusRecord {
+        self.is_pinned_record_unsynced = true;
+        self.pinned_record = Some(ConsensusRecord {
             epoch,
             height,
-            bytes: bytes.to_vec(),
+            payload: bytes.to_vec(),
         });
         Ok(())
     }
 
     /// Returns the record that is never dropped.
     pub fn kept(&self) -> Option<&ConsensusRecord> {
-        self.kept.as_ref()
+        self.pinned_record.as_ref()
     }
 
     /// Returns whether a kept record was written, but cannot be read.
-    pub fn has_lost_kept(&self) -> bool {
-        self.kept.is_none() && self.kept_path.exists()
+    pub fn has_lost_pinned(&self) -> bool {
+        self.pinned_record.is_none() && self.pinned_record_path.exists()
     }
 
     /// Makes everything appended so far durable.
     ///
     /// # Errors
     /// Every error is final: the process must end.
-    pub fn sync(&mut self) -> Result<(), LogError> {
+    pub fn sync(&mut self) -> Result<(), RecordLogError> {
         self.log.sync()?;
 
-        if self.is_kept_unsynced
-            && let Some(kept) = &self.kept
+        if self.is_pinned_record_unsynced
+            && let Some(kept) = &self.pinned_record
         {
             let payload = [
                 &kept.epoch.0.to_le_bytes(),
                 &kept.height.0.to_le_bytes(),
-                &*kept.bytes,
+                &*kept.payload,
             ]
             .concat();
             let crc = crc32c::crc32c(&payload).to_le_bytes();
             let file = [KEPT_MAGIC, &crc, &payload].concat();
-            write_atomic(&self.kept_path, &file)?;
-            self.is_kept_unsynced = false;
+            write_atomic(&self.pinned_record_path, &file)?;
+            self.is_pinned_record_unsynced = false;
         }
         Ok(())
     }
@@ -232,7 +243,10 @@ impl ConsensusLog {
     ///
     /// # Errors
     /// When a file operation fails.
-    pub fn records_from(&self, height: Height) -> Result<Vec<Option<ConsensusRecord>>, LogError> {
+    pub fn records_from(
+        &self,
+        height: Height,
+    ) -> Result<Vec<Option<ConsensusRecord>>, RecordLogError> {
         // Heights only grow along the log, so the first segment of interest is the last one that
         // begins below `height`.
         let start_segment = self
@@ -258,7 +272,7 @@ impl ConsensusLog {
                     while records.pop_if(|last| last.is_none()).is_some() {}
                 }
                 Ok(record) => records.push(Some(record)),
-                Err(LogError::Damaged { .. }) => records.push(None),
+                Err(RecordLogError::Damaged { .. }) => records.push(None),
                 Err(error) => return Err(error),
             }
         }
@@ -275,8 +289,10 @@ impl ConsensusLog {
     ///
     /// # Errors
     /// When the directory cannot be read.
-    pub fn read_all(dir: &Path) -> Result<ConsensusRecords, LogError> {
-        Ok(ConsensusRecords(LogReader::open(dir, OPTIONS)?.records(0)))
+    pub fn read_all(dir: &Path) -> Result<ConsensusRecords, RecordLogError> {
+        Ok(ConsensusRecords(
+            RecordLogReader::open(dir, OPTIONS)?.records(0),
+        ))
     }
 
     /// Returns the size of the log on disk.
@@ -285,7 +301,7 @@ impl ConsensusLog {
     }
 
     /// Drops the segments whose records are all too far below the `newest` height.
-    fn drop_old(&mut self, newest: Height) -> Result<(), LogError> {
+    fn drop_old(&mut self, newest: Height) -> Result<(), RecordLogError> {
         let end = self.log.end();
         let keep_from = |segment: u64| {
             let bytes_to_end = end.saturating_sub(segment);
@@ -313,15 +329,18 @@ impl ConsensusLog {
     }
 
     /// Returns the options with which the log was opened.
-    pub fn options(&self) -> LogOptions {
+    pub fn options(&self) -> RecordLogOptions {
         self.options
     }
 }
 
 /// Reads the kept record. If it is damaged, adds that to the report and returns `None`.
-fn read_kept(path: &Path, report: &mut OpenReport) -> Result<Option<ConsensusRecord>, LogError> {
+fn read_kept(
+    path: &Path,
+    report: &mut LogOpenReport,
+) -> Result<Option<ConsensusRecord>, RecordLogError> {
     let max_file_bytes = (MAX_CONSENSUS_RECORD_BYTES + PREFIX_BYTES) as u64 + 64;
-    let Some(file) = read_if_there(path, max_file_bytes)? else {
+    let Some(file) = read_if_exists(path, max_file_bytes)? else {
         return Ok(None);
     };
 
@@ -331,47 +350,47 @@ fn read_kept(path: &Path, report: &mut OpenReport) -> Result<Option<ConsensusRec
         .filter(|(crc, payload)| **crc == crc32c::crc32c(payload).to_le_bytes())
         .and_then(|(_, payload)| ConsensusRecord::read(payload.to_vec()));
     if kept.is_none() {
-        report.damage.push(Stretch {
-            path: path.to_owned(),
-            position: 0,
-            bytes: file.len() as u64,
+        report.damaged_ranges.push(UnreadableRange {
+            segment_path: path.to_owned(),
+            log_position: 0,
+            length_bytes: file.len() as u64,
         });
     }
     Ok(kept)
 }
 
 /// Returns the height of the first readable record from the start of a segment on.
-fn first_height(reader: &LogReader, segment: u64) -> Result<Option<Height>, LogError> {
+fn first_height(reader: &RecordLogReader, segment: u64) -> Result<Option<Height>, RecordLogError> {
     for item in reader.records(segment) {
-        if let Item::Record(record) = item? {
+        if let LogScanItem::Record(record) = item? {
             return Ok(parse_prefix(&record.payload).map(|(_, height)| height));
         }
     }
     Ok(None)
 }
 
-fn damaged(stretch: Stretch) -> LogError {
-    LogError::Damaged {
-        path: stretch.path,
-        position: stretch.position,
+fn damaged(stretch: UnreadableRange) -> RecordLogError {
+    RecordLogError::Damaged {
+        path: stretch.segment_path,
+        position: stretch.log_position,
         offset: 0,
         why: "records are unreadable",
     }
 }
 
 /// Iterator over a consensus log.
-pub struct ConsensusRecords(Records);
+pub struct ConsensusRecords(LogScan);
 
 impl Iterator for ConsensusRecords {
-    type Item = Result<ConsensusRecord, LogError>;
+    type Item = Result<ConsensusRecord, RecordLogError>;
 
     fn next(&mut self) -> Option<Self::Item> {
         Some(match self.0.next()? {
             Err(e) => Err(e),
-            Ok(Item::Damage(stretch)) => Err(damaged(stretch)),
-            Ok(Item::Record(record)) => {
+            Ok(LogScanItem::Damage(stretch)) => Err(damaged(stretch)),
+            Ok(LogScanItem::Record(record)) => {
                 let position = record.position;
-                ConsensusRecord::read(record.payload).ok_or(LogError::Damaged {
+                ConsensusRecord::read(record.payload).ok_or(RecordLogError::Damaged {
                     path: std::path::PathBuf::new(),
                     position,
                     offset: 0,
@@ -386,23 +405,23 @@ impl Iterator for ConsensusRecords {
 mod tests {
     use super::*;
 
-    const SMALL: LogOptions = LogOptions {
-        access: Access::ReadWrite,
-        segment_bytes: 2 << 10,
+    const SMALL: RecordLogOptions = RecordLogOptions {
+        access: DiskAccess::ReadWrite,
+        max_segment_bytes: 2 << 10,
         max_record_bytes: 1 << 10,
     };
 
     fn open(dir: &Path) -> ConsensusLog {
         let (log, report) = ConsensusLog::open_with(dir, SMALL).unwrap();
-        assert_eq!(report, OpenReport::default());
+        assert_eq!(report, LogOpenReport::default());
         log
     }
 
     impl ConsensusLog {
-        fn records_of(&self, epoch: Epoch, height: Height) -> Result<Vec<Vec<u8>>, LogError> {
+        fn records_of(&self, epoch: Epoch, height: Height) -> Result<Vec<Vec<u8>>, RecordLogError> {
             let records = self.records_from(height)?.into_iter().map(Option::unwrap);
             let wanted = records.filter(|record| (record.epoch, record.height) == (epoch, height));
-            Ok(wanted.map(|record| record.bytes).collect())
+            Ok(wanted.map(|record| record.payload).collect())
         }
     }
 
@@ -434,7 +453,7 @@ mod tests {
     }
 
     #[test]
-    fn a_thousand_heights_are_kept_and_not_many_more() {
+    fn the_log_retains_between_1000_and_1200_heights() {
         let dir = tempfile::tempdir().unwrap();
         let mut log = open(dir.path());
         for height in 1..=5_000u64 {
@@ -453,7 +472,7 @@ mod tests {
     }
 
     #[test]
-    fn large_blocks_shorten_the_log_but_not_below_its_fewest_heights() {
+    fn large_blocks_reduce_the_retained_heights_but_not_below_the_minimum() {
         for (block_bytes, heights, most_segments) in [(64 << 10, 200, 2), (300 << 10, 70, 4)] {
             let dir = tempfile::tempdir().unwrap();
             let open = || ConsensusLog::open(dir.path()).unwrap().0;
@@ -485,16 +504,16 @@ mod tests {
     }
 
     #[test]
-    fn the_kept_record_outlives_every_segment() {
+    fn a_pinned_record_survives_the_pruning_of_its_segment() {
         let dir = tempfile::tempdir().unwrap();
         let mut log = open(dir.path());
         log.append(Epoch(0), Height(1), &[1; 30]).unwrap();
-        log.append_kept(Epoch(0), Height(1), b"sealed").unwrap();
+        log.append_pinned(Epoch(0), Height(1), b"sealed").unwrap();
         log.sync().unwrap();
         let expected = ConsensusRecord {
             epoch: Epoch(0),
             height: Height(1),
-            bytes: b"sealed".to_vec(),
+            payload: b"sealed".to_vec(),
         };
         assert_eq!(log.records_of(Epoch(0), Height(1)).unwrap().len(), 2);
         for height in 2..=5_000u64 {
@@ -510,23 +529,24 @@ mod tests {
         assert!(!in_log, "its segment is long gone");
         assert_eq!(log.kept(), Some(&expected));
         // A later record replaces it, once it is durable.
-        log.append_kept(Epoch(1), Height(5_000), b"again").unwrap();
+        log.append_pinned(Epoch(1), Height(5_000), b"again")
+            .unwrap();
         log.sync().unwrap();
         drop(log);
         let log = open(dir.path());
-        assert_eq!(log.kept().unwrap().bytes, b"again");
+        assert_eq!(log.kept().unwrap().payload, b"again");
         assert_eq!(log.kept().unwrap().epoch, Epoch(1));
     }
 
     #[test]
-    fn a_kept_record_counts_after_its_sync_only_and_damage_to_it_is_reported() {
+    fn a_pinned_record_is_durable_only_after_a_sync_and_damage_to_it_is_reported() {
         let dir = tempfile::tempdir().unwrap();
         let mut log = open(dir.path());
-        log.append_kept(Epoch(0), Height(1), b"first").unwrap();
+        log.append_pinned(Epoch(0), Height(1), b"first").unwrap();
         drop(log);
         assert_eq!(open(dir.path()).kept(), None);
         let mut log = open(dir.path());
-        log.append_kept(Epoch(0), Height(1), b"first").unwrap();
+        log.append_pinned(Epoch(0), Height(1), b"first").unwrap();
         log.sync().unwrap();
         drop(log);
         let path = dir.path().join(KEPT_FILE);
@@ -535,8 +555,12 @@ mod tests {
         std::fs::write(&path, bytes).unwrap();
         let (log, report) = ConsensusLog::open_with(dir.path(), SMALL).unwrap();
         assert_eq!(log.kept(), None);
-        assert_eq!(report.damage.len(), 1, "and so the node does not vote");
-        assert!(log.has_lost_kept());
+        assert_eq!(
+            report.damaged_ranges.len(),
+            1,
+            "and so the node does not vote"
+        );
+        assert!(log.has_lost_pinned());
     }
 
     #[test]
@@ -553,7 +577,7 @@ mod tests {
         bytes[32 + 66 + 40] ^= 1;
         std::fs::write(&path, bytes).unwrap();
         let (log, report) = ConsensusLog::open_with(dir.path(), SMALL).unwrap();
-        assert_eq!(report.damage.len(), 1);
+        assert_eq!(report.damaged_ranges.len(), 1);
         assert!(matches!(
             log.records_from(Height(3)).unwrap()[..],
             [None, Some(_)]

@@ -21,10 +21,11 @@ use axolotl_ledger::{
 
 use crate::{
     ConsensusLog, DataDir,
-    block_log::{BLOCK_LOG_OPTIONS, BlockLog, NewBlock},
+    block_log::{BLOCK_LOG_OPTIONS, BlockLog, BlockToAppend},
     data_dir::note_oldest_release,
     state_store::{
-        Past, Pending, Reverse, ScrubCursor, StateHistory, StateStore, StoreError, tests as state,
+        HistoricalState, PendingChanges, ReverseDiff, ScrubCursor, StateHistoryRetention,
+        StateStore, StateStoreError, tests as state,
     },
 };
 
@@ -86,9 +87,9 @@ fn fill(dir: &Path) -> u64 {
             block_hash: Hash([height as u8; 32]),
             signatures: Vec::new(),
         };
-        let block = NewBlock {
+        let block = BlockToAppend {
             height: Height(height),
-            block: &[height as u8; 300],
+            encoded_block: &[height as u8; 300],
             proof: &FinalityProof::Certificate(certificate),
             receipts: None,
             senders: &[],
@@ -103,7 +104,7 @@ fn fill(dir: &Path) -> u64 {
     marks.note_unverified(UNVERIFIED_BELOW).unwrap();
     marks.note_without_receipts(&without_receipts()).unwrap();
     votes
-        .append_kept(Epoch(0), Height(HEIGHTS), b"seal")
+        .append_pinned(Epoch(0), Height(HEIGHTS), b"seal")
         .unwrap();
     votes.sync().unwrap();
     blocks.sync_index().unwrap();
@@ -120,23 +121,23 @@ const CACHE_BYTES: usize = 64 << 10;
 
 /// Makes a state store with a block of history. While it is open, its file is what a crash would leave.
 fn fill_state(path: &Path) -> StateStore {
-    let store = StateStore::open(path, CACHE_BYTES, StateHistory::All).unwrap();
+    let store = StateStore::open(path, CACHE_BYTES, StateHistoryRetention::All).unwrap();
     let mut pending = state::pending(ACCOUNTS);
-    pending.remember(Arc::new(Reverse {
+    pending.add_reverse_diff(Arc::new(ReverseDiff {
         height: 1,
-        timestamp: 1,
-        diff: pending.diff.inverse(&MemoryState::default()).unwrap(),
+        timestamp_secs: 1,
+        overwritten_values: pending.diff.inverse(&MemoryState::default()).unwrap(),
     }));
-    pending.transactions.insert(B256::ZERO, (1, 0));
+    pending.transaction_positions.insert(B256::ZERO, (1, 0));
     store.commit(&pending, &state::checkpoint(1)).unwrap();
     store.begin_short_index();
-    let mut later = Pending::default();
-    later.transactions.insert(SHORTENED, (1, 1));
+    let mut later = PendingChanges::default();
+    later.transaction_positions.insert(SHORTENED, (1, 1));
     store.add_index(&later).unwrap();
     // Later commits reuse pages near the start, so that a file without its end still has all that opening it reads.
     for _ in 0..LATER_COMMITS {
         store
-            .commit(&Pending::default(), &state::checkpoint(1))
+            .commit(&PendingChanges::default(), &state::checkpoint(1))
             .unwrap();
     }
     store
@@ -144,16 +145,20 @@ fn fill_state(path: &Path) -> StateStore {
 
 /// Everything in the state store.
 fn read_state(path: &Path) -> Result<Vec<String>, Box<dyn std::error::Error>> {
-    read_store(&StateStore::open(path, CACHE_BYTES, StateHistory::All)?)
+    read_store(&StateStore::open(
+        path,
+        CACHE_BYTES,
+        StateHistoryRetention::All,
+    )?)
 }
 
 fn read_store(store: &StateStore) -> Result<Vec<String>, Box<dyn std::error::Error>> {
-    let (checkpoint, base) = store.base()?;
+    let (checkpoint, base) = store.checkpoint_view()?;
     let base = Arc::new(base);
     // An empty file is a new store, which is built from the blocks.
     let checkpoint = checkpoint.ok_or("the store is new")?;
     let mut seen = vec![format!("{checkpoint:?} {}", stored_root(&*base)?)];
-    let past = Past::new(Arc::clone(&base), 0);
+    let past = HistoricalState::new(Arc::clone(&base), 0);
     for state in [&*base as &dyn FlatState, &past] {
         let mut diff = StateDiff::default();
         state.accounts_from(FIRST_KEY, LAST_KEY, &mut |key, account| {
@@ -210,7 +215,7 @@ fn read(dir: &Path, log_end: u64) -> Result<Vec<String>, String> {
         seen.push(format!("{:?}", data.record(name).map_err(|e| text(&e))?));
     }
     let (votes, report) = ConsensusLog::open(&data.consensus_dir()).map_err(|e| text(&e))?;
-    if !report.damage.is_empty() || report.cut.is_some() {
+    if !report.damaged_ranges.is_empty() || report.truncated_tail.is_some() {
         return Err(format!("{report:?}"));
     }
     for record in votes.all() {
@@ -225,7 +230,7 @@ fn read(dir: &Path, log_end: u64) -> Result<Vec<String>, String> {
         log_end,
     );
     let (blocks, report) = blocks.map_err(|e| text(&e))?;
-    if report.rebuilt {
+    if report.is_index_rebuilt {
         seen.push("the index was built again".to_owned());
     }
     // Marks may grow, which only costs checks.
@@ -389,8 +394,8 @@ fn a_state_store_that_was_not_closed_and_lost_its_end_does_not_open() {
     let whole = fs::read(&path).unwrap();
     for length in (1..whole.len()).step_by(4_000) {
         fs::write(&cut, &whole[..length]).unwrap();
-        let opened = StateStore::open(&cut, CACHE_BYTES, StateHistory::All);
-        let is_found = opened.as_ref().is_err_and(StoreError::is_damage);
+        let opened = StateStore::open(&cut, CACHE_BYTES, StateHistoryRetention::All);
+        let is_found = opened.as_ref().is_err_and(StateStoreError::is_damage);
         assert!(is_found, "cut at {length}: {opened:?}");
     }
 }
@@ -406,7 +411,7 @@ fn a_scrub_finds_all_damage_that_a_reader_would_meet() {
         let mut damaged = whole.clone();
         damaged[place] ^= 1;
         fs::write(&path, damaged).unwrap();
-        let Ok(store) = StateStore::open(&path, CACHE_BYTES, StateHistory::All) else {
+        let Ok(store) = StateStore::open(&path, CACHE_BYTES, StateHistoryRetention::All) else {
             continue;
         };
         match store.scrub(ScrubCursor::default(), usize::MAX) {
@@ -436,9 +441,9 @@ fn damage_copies_of_the_store(template: &Path) {
         match seen {
             Err(error) => {
                 // Any other error would keep the node from starting, and the store from being built again.
-                let of_store = error.downcast_ref::<StoreError>();
+                let of_store = error.downcast_ref::<StateStoreError>();
                 assert!(
-                    of_store.is_none_or(StoreError::is_damage),
+                    of_store.is_none_or(StateStoreError::is_damage),
                     "{how:?}: {error}"
                 );
                 found += 1;

@@ -38,12 +38,12 @@ use axolotl_ledger::{FieldFault, TemplateError};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    preimages::Preimages,
-    sorter::Sorter,
-    state_store::{StateStore, StoreError},
+    preimages::PreimageCollector,
+    sorter::ExternalSorter,
+    state_store::{StateStore, StateStoreError},
 };
 
-pub use axolotl_large_genesis::{Funds, GenesisSummary, SummaryFault};
+pub use axolotl_large_genesis::{Funds, GenesisSummary, GenesisSummaryFault};
 
 pub use self::template::{has_validators, is_large, read_large_template};
 
@@ -66,12 +66,12 @@ pub struct GenesisHead {
     /// Root of the state of block 0.
     pub state_root: B256,
     /// Totals of the accounts that have a balance in block 0.
-    pub funds: Funds,
+    pub balance_totals: Funds,
     /// The hashed text up to the end of the accounts, from which a [`GenesisSummary`] is made.
     /// `None` if an earlier release read the document.
-    pub(crate) accounts: Option<HashedPrefix>,
+    pub(crate) hashed_text_prefix: Option<HashedPrefix>,
     /// The size and modification time of the file when it was read.
-    pub(crate) stamp: Stamp,
+    pub(crate) file_stamp: Stamp,
 }
 
 impl GenesisHead {
@@ -79,29 +79,34 @@ impl GenesisHead {
     pub(crate) fn from_summary(
         summary: &GenesisSummary,
         stamp: Stamp,
-    ) -> Result<Self, SummaryFault> {
+    ) -> Result<Self, GenesisSummaryFault> {
         Ok(Self {
             document: summary.check()?,
             state_root: summary.state_root(),
-            funds: summary.funds(),
-            accounts: Some(summary.accounts().clone()),
-            stamp,
+            balance_totals: summary.funds(),
+            hashed_text_prefix: Some(summary.accounts().clone()),
+            file_stamp: stamp,
         })
     }
 
     /// Returns the summary, or `None` if an earlier release read the document, or if the document
     /// has fields that come before the accounts.
     pub fn summary(&self) -> Option<GenesisSummary> {
-        let accounts = self.accounts.clone()?;
-        GenesisSummary::new(&self.document, self.state_root, self.funds, accounts)
+        let accounts = self.hashed_text_prefix.clone()?;
+        GenesisSummary::new(
+            &self.document,
+            self.state_root,
+            self.balance_totals,
+            accounts,
+        )
     }
 
     /// Returns whether the file is unchanged since this head was read from it.
     ///
     /// # Errors
     /// When the file does not exist.
-    pub fn is_of(&self, path: &Path) -> Result<bool, FileError> {
-        Ok(Stamp::of(path)? == self.stamp)
+    pub fn is_file_unchanged(&self, path: &Path) -> Result<bool, FileError> {
+        Ok(Stamp::of(path)? == self.file_stamp)
     }
 }
 
@@ -197,7 +202,7 @@ pub enum GenesisFileFault {
     File(#[from] FileError),
     /// The state store failed.
     #[error(transparent)]
-    Store(Box<StoreError>),
+    Store(Box<StateStoreError>),
 }
 
 impl GenesisFileFault {
@@ -207,8 +212,8 @@ impl GenesisFileFault {
     }
 }
 
-impl From<StoreError> for GenesisFileFault {
-    fn from(error: StoreError) -> Self {
+impl From<StateStoreError> for GenesisFileFault {
+    fn from(error: StateStoreError) -> Self {
         Self::Store(Box::new(error))
     }
 }
@@ -220,9 +225,9 @@ impl From<StoreError> for GenesisFileFault {
 /// When the file is not a genesis, or the disk fails. Fields other than `alloc` and `axolotl` are
 /// checked by [`ChainSpec::with_state_root`](axolotl_ledger::ChainSpec::with_state_root).
 pub fn read_genesis(path: &Path, scratch: &Path) -> Result<GenesisHead, GenesisFileError> {
-    read_with(path, &|| Sorter::new(scratch))
+    read_with(path, &|| ExternalSorter::new(scratch))
         .or_else(|why| legacy::read(path, why)?.head())
-        .map_err(|why| at(path, why))
+        .map_err(|why| fault_with_path(path, why))
 }
 
 /// Reads a genesis like [`read_genesis`], but for a new chain: checks all fields, and refuses what
@@ -231,8 +236,10 @@ pub fn read_genesis(path: &Path, scratch: &Path) -> Result<GenesisHead, GenesisF
 /// # Errors
 /// When no chain may start from it, or the disk fails.
 pub fn read_new_genesis(path: &Path, scratch: &Path) -> Result<GenesisHead, GenesisFileError> {
-    let head = read_with(path, &|| Sorter::new(scratch)).map_err(|why| at(path, why))?;
-    axolotl_ledger::ChainSpec::check_new(&head.document).map_err(|why| at(path, why.into()))?;
+    let head = read_with(path, &|| ExternalSorter::new(scratch))
+        .map_err(|why| fault_with_path(path, why))?;
+    axolotl_ledger::ChainSpec::check_new(&head.document)
+        .map_err(|why| fault_with_path(path, why.into()))?;
     Ok(head)
 }
 
@@ -247,14 +254,14 @@ pub fn load_genesis(
     store: &StateStore,
 ) -> Result<B256, GenesisFileError> {
     let load = || {
-        if let Some(genesis) = legacy::unless_streamed(path, scratch)? {
+        if let Some(genesis) = legacy::read_if_stream_refuses(path, scratch)? {
             return genesis.store(store);
         }
 
-        let parsed = parse::parse(open(path)?, Sorter::new(scratch), None)?;
-        store_state(parsed.accounts, store)
+        let parsed = parse::parse(open(path)?, ExternalSorter::new(scratch), None)?;
+        store_state(parsed.state_entries, store)
     };
-    load().map_err(|why| at(path, why))
+    load().map_err(|why| fault_with_path(path, why))
 }
 
 /// Loads a genesis like [`load_genesis`], and also returns the document's addresses and slots.
@@ -265,29 +272,29 @@ pub fn load_with_preimages(
     path: &Path,
     scratch: &Path,
     store: &StateStore,
-) -> Result<(B256, Preimages), GenesisFileError> {
-    let load = || -> Result<(B256, Preimages), GenesisFileFault> {
-        if let Some(genesis) = legacy::unless_streamed(path, scratch)? {
+) -> Result<(B256, PreimageCollector), GenesisFileError> {
+    let load = || -> Result<(B256, PreimageCollector), GenesisFileFault> {
+        if let Some(genesis) = legacy::read_if_stream_refuses(path, scratch)? {
             return Ok((genesis.store(store)?, genesis.preimages(scratch)?));
         }
 
-        let preimages = Some(Preimages::new(scratch));
-        let parsed = parse::parse_with(open(path)?, Sorter::new(scratch), None, preimages)?;
+        let preimages = Some(PreimageCollector::new(scratch));
+        let parsed = parse::parse_with(open(path)?, ExternalSorter::new(scratch), None, preimages)?;
         let preimages = parsed.preimages.expect("they were asked for");
-        Ok((store_state(parsed.accounts, store)?, preimages))
+        Ok((store_state(parsed.state_entries, store)?, preimages))
     };
-    load().map_err(|why| at(path, why))
+    load().map_err(|why| fault_with_path(path, why))
 }
 
 /// Writes the accounts to the store in batches, and returns the state root.
-fn store_state(records: Sorter, store: &StateStore) -> Result<B256, GenesisFileFault> {
+fn store_state(records: ExternalSorter, store: &StateStore) -> Result<B256, GenesisFileFault> {
     accounts::build(records.sorted()?, BATCH_BYTES, &mut |diff| {
         Ok(store.add_copied(std::slice::from_ref(diff), PROGRESS)?)
     })
 }
 
 /// Adds the path of the document to a fault.
-fn at(path: &Path, why: GenesisFileFault) -> GenesisFileError {
+fn fault_with_path(path: &Path, why: GenesisFileFault) -> GenesisFileError {
     let path = path.to_owned();
     GenesisFileError { path, why }
 }
@@ -304,22 +311,22 @@ fn open(path: &Path) -> Result<impl Read, GenesisFileFault> {
 /// Reads a document as a stream, and computes its hash and state root.
 fn read_with(
     path: &Path,
-    new_sorter: &dyn Fn() -> Sorter,
+    new_sorter: &dyn Fn() -> ExternalSorter,
 ) -> Result<GenesisHead, GenesisFileFault> {
     let stamp = Stamp::of(path)?;
     let parsed = parse::parse(open(path)?, new_sorter(), Some(new_sorter()))?;
 
-    let (value, accounts_prefix, hash) = canonical::hash(parsed.fields, parsed.texts)?;
+    let (value, accounts_prefix, hash) = canonical::hash(parsed.fields, parsed.account_texts)?;
     let document = GenesisDocument::without_alloc(value, hash)?;
 
     // Only the root is needed here, so the state itself is discarded.
-    let state_root = accounts::build(parsed.accounts.sorted()?, BATCH_BYTES, &mut |_| Ok(()))?;
+    let state_root = accounts::build(parsed.state_entries.sorted()?, BATCH_BYTES, &mut |_| Ok(()))?;
 
     Ok(GenesisHead {
         document,
         state_root,
-        funds: parsed.funds,
-        accounts: Some(accounts_prefix),
-        stamp,
+        balance_totals: parsed.balance_totals,
+        hashed_text_prefix: Some(accounts_prefix),
+        file_stamp: stamp,
     })
 }

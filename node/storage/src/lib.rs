@@ -12,7 +12,7 @@
 //!
 //! The state store can be rebuilt from a complete block log. If the log lacks the first blocks, the
 //! store is the only copy of the state: see [`replaced_state`]. Tools open everything with
-//! [`Access::ReadOnly`].
+//! [`DiskAccess::ReadOnly`].
 
 mod access;
 pub mod block_log;
@@ -30,6 +30,6 @@ pub mod sorter;
 pub mod state_store;
 pub mod usage;
 
-pub use access::Access;
+pub use access::DiskAccess;
 pub use consensus_log::ConsensusLog;
 pub use data_dir::{DataDir, DataDirError};

@@ -6,16 +6,16 @@ use alloy_primitives::{Address, B256, U256};
 use axolotl_files::FileError;
 use axolotl_ledger::state::{account_key, slot_key};
 
-use crate::sorter::{Record, Sorted, Sorter};
+use crate::sorter::{ExternalSorter, Record, SortedRecords};
 
 /// Collects addresses and slots, the preimages of the state's hashed keys. They may be added in any
 /// order, and more than once.
 #[derive(Debug)]
-pub struct Preimages(Sorter);
+pub struct PreimageCollector(ExternalSorter);
 
-impl Preimages {
+impl PreimageCollector {
     pub(crate) fn new(directory: &Path) -> Self {
-        Self(Sorter::new(directory))
+        Self(ExternalSorter::new(directory))
     }
 
     /// Adds an account, or one of its slots.
@@ -50,7 +50,7 @@ impl Preimages {
 /// Yields accounts in key order, each followed by its slots in key order, without duplicates.
 pub struct SortedPreimages {
     peeked: Option<Record>,
-    rest: Sorted,
+    rest: SortedRecords,
 }
 
 impl SortedPreimages {

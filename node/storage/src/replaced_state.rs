@@ -8,13 +8,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use axolotl_files::{At, FileError, remove_if_there, sync_dir};
+use axolotl_files::{At, FileError, remove_if_exists, sync_dir};
 
 use crate::checked_file::is_plain_redb;
 
 /// Why a store is replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Replaced {
+pub enum StoreReplacementReason {
     /// Release 6eadb4c wrote the store: plain redb, without checksums, tries, history or a log
     /// index.
     Legacy,
@@ -22,7 +22,7 @@ pub enum Replaced {
     Unusable,
 }
 
-impl Replaced {
+impl StoreReplacementReason {
     /// Returns where `store` is kept after it has been set aside for this reason.
     pub fn path(self, store: &Path) -> PathBuf {
         store.with_extension(match self {
@@ -38,7 +38,7 @@ impl Replaced {
     /// When the file cannot be renamed.
     pub fn set_aside(self, store: &Path) -> Result<(), FileError> {
         if self.path(store).exists() {
-            return remove_if_there(store).map(drop);
+            return remove_if_exists(store).map(drop);
         }
 
         fs::rename(store, self.path(store)).at("rename", store)?;
@@ -50,11 +50,11 @@ impl Replaced {
     /// # Errors
     /// When a file cannot be deleted.
     pub fn discard(self, store: &Path) -> Result<(), FileError> {
-        remove_if_there(&self.path(store)).map(drop)
+        remove_if_exists(&self.path(store)).map(drop)
     }
 }
 
-/// Returns whether a store has the [`Replaced::Legacy`] format.
+/// Returns whether a store has the [`StoreReplacementReason::Legacy`] format.
 ///
 /// # Errors
 /// When the file cannot be read.

@@ -9,8 +9,8 @@
 //! | `code` | keccak(code) | code |
 //! | `account_history` | keccak(address), height | the account before that block, as in `accounts`; empty: none |
 //! | `storage_history` | keccak(address), keccak(slot), height | the value before that block, as in `storage` |
-//! | `changes` | height | what the block changed: [`Changed`](super::state_store::Changed) |
-//! | `logs` | [`LogTerm`](super::state_store::LogTerm), height | the heights, from that block on, of the blocks with matching logs |
+//! | `changes` | height | what the block changed: [`ChangedKeys`](super::state_store::ChangedKeys) |
+//! | `logs` | [`LogSearchTerm`](super::state_store::LogSearchTerm), height | the heights, from that block on, of the blocks with matching logs |
 //! | `transactions` | hash | height, index |
 //! | `transactions_short` | prefix of the hash, height, index | nothing; takes the new entries of `transactions` in the compact format |
 //! | `addresses` | [`AddressKey`](super::state_store::AddressKey) | nothing; the table is there only while the node keeps it |
@@ -100,13 +100,13 @@ pub(super) const ADDRESSES_FROM: &str = "addresses_from";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Checkpoint {
     /// Hash of block 0, which identifies the chain.
-    pub genesis: B256,
+    pub genesis_hash: B256,
     /// Hash of the block.
-    pub hash: B256,
+    pub block_hash: B256,
     /// Header of the block.
     pub header: Header,
     /// End of the block log when the checkpoint was taken.
-    pub log_position: u64,
+    pub block_log_end: u64,
     /// Validators of the newest epochs; the last one governs the next block.
     pub validator_sets: ValidatorSets,
     /// Whether the last epoch of `validator_sets` starts at the next block.
@@ -121,10 +121,10 @@ pub struct Checkpoint {
 #[derive(BorshSerialize, BorshDeserialize)]
 struct StoredCheckpoint {
     version: u32,
-    genesis: Hash,
-    hash: Hash,
+    genesis_hash: Hash,
+    block_hash: Hash,
     header: Vec<u8>,
-    log_position: u64,
+    block_log_end: u64,
     validator_sets: ValidatorSets,
     newest_epoch_starts_at_next_block: bool,
     record_due_in_next_block: Option<SignedRecord>,
@@ -162,10 +162,10 @@ impl Checkpoint {
     pub(super) fn encode_as(&self, version: u32) -> Vec<u8> {
         let stored = StoredCheckpoint {
             version,
-            genesis: Hash(self.genesis.0),
-            hash: Hash(self.hash.0),
+            genesis_hash: Hash(self.genesis_hash.0),
+            block_hash: Hash(self.block_hash.0),
             header: alloy_rlp::encode(&self.header),
-            log_position: self.log_position,
+            block_log_end: self.block_log_end,
             validator_sets: self.validator_sets.clone(),
             newest_epoch_starts_at_next_block: self.newest_epoch_starts_at_next_block,
             record_due_in_next_block: self.record_due_in_next_block.clone(),
@@ -185,15 +185,15 @@ impl Checkpoint {
         }
 
         let header = Header::decode(&mut &stored.header[..])?;
-        if header.hash_slow().0 != stored.hash.0 {
+        if header.hash_slow().0 != stored.block_hash.0 {
             return Err(CheckpointFault::HeaderHash);
         }
 
         Ok(Self {
-            genesis: B256::from(stored.genesis.0),
-            hash: B256::from(stored.hash.0),
+            genesis_hash: B256::from(stored.genesis_hash.0),
+            block_hash: B256::from(stored.block_hash.0),
             header,
-            log_position: stored.log_position,
+            block_log_end: stored.block_log_end,
             validator_sets: stored.validator_sets,
             newest_epoch_starts_at_next_block: stored.newest_epoch_starts_at_next_block,
             record_due_in_next_block: stored.record_due_in_next_block,
@@ -223,12 +223,12 @@ pub(super) fn slot_key(account: &B256, slot: &B256) -> [u8; 64] {
 }
 
 /// Encodes a slot's value big-endian, without leading zeros.
-pub(super) fn trimmed(value: &U256) -> Vec<u8> {
+pub(super) fn encode_slot_value(value: &U256) -> Vec<u8> {
     value.to_be_bytes_trimmed_vec()
 }
 
-/// Decodes the output of [`trimmed`].
-pub(super) fn read_value(bytes: &[u8]) -> Option<U256> {
+/// Decodes the output of [`encode_slot_value`].
+pub(super) fn decode_slot_value(bytes: &[u8]) -> Option<U256> {
     U256::try_from_be_slice(bytes)
 }
 

@@ -31,17 +31,17 @@ pub type Record = (Vec<u8>, Vec<u8>);
 
 /// Collects records in any order, to return them sorted by key.
 #[derive(Debug)]
-pub struct Sorter {
+pub struct ExternalSorter {
     directory: PathBuf,
-    run_bytes: usize,
+    target_run_bytes: usize,
     /// The keys and values that have not been written to a run yet.
-    records: Vec<u8>,
+    record_buffer: Vec<u8>,
     /// Where each record lies in `records`.
-    spans: Vec<RecordSpan>,
+    record_spans: Vec<RecordSpan>,
     /// The runs, one after the other.
-    file: Option<Arc<File>>,
+    runs_file: Option<Arc<File>>,
     /// The offset in `file` at which each run ends.
-    run_ends: Vec<u64>,
+    run_end_offsets: Vec<u64>,
 }
 
 /// The offsets of a record in the sorter's buffer. Its key ends where its value starts.
@@ -52,7 +52,7 @@ struct RecordSpan {
     end: usize,
 }
 
-impl Sorter {
+impl ExternalSorter {
     /// Creates an empty sorter that writes its runs to a file in `directory`.
     pub fn new(directory: &Path) -> Self {
         Self::with_runs(directory, RUN_BYTES)
@@ -62,11 +62,11 @@ impl Sorter {
     pub(crate) fn with_runs(directory: &Path, run_bytes: usize) -> Self {
         Self {
             directory: directory.to_owned(),
-            run_bytes,
-            records: Vec::new(),
-            spans: Vec::new(),
-            file: None,
-            run_ends: Vec::new(),
+            target_run_bytes: run_bytes,
+            record_buffer: Vec::new(),
+            record_spans: Vec::new(),
+            runs_file: None,
+            run_end_offsets: Vec::new(),
         }
     }
 
@@ -75,17 +75,17 @@ impl Sorter {
     /// # Errors
     /// When the disk fails.
     pub fn push(&mut self, key: &[u8], value: &[u8]) -> Result<(), FileError> {
-        let start = self.records.len();
+        let start = self.record_buffer.len();
         let length = key.len() + value.len();
-        let needed_bytes = start + length + self.spans.len() * size_of::<RecordSpan>();
-        if !self.spans.is_empty() && needed_bytes > self.run_bytes {
+        let needed_bytes = start + length + self.record_spans.len() * size_of::<RecordSpan>();
+        if !self.record_spans.is_empty() && needed_bytes > self.target_run_bytes {
             self.write_run()?;
             return self.push(key, value);
         }
 
-        self.records.extend_from_slice(key);
-        self.records.extend_from_slice(value);
-        self.spans.push(RecordSpan {
+        self.record_buffer.extend_from_slice(key);
+        self.record_buffer.extend_from_slice(value);
+        self.record_spans.push(RecordSpan {
             key_start: start,
             value_start: start + key.len(),
             end: start + length,
@@ -98,10 +98,10 @@ impl Sorter {
     ///
     /// # Errors
     /// When the disk fails.
-    pub fn sorted(mut self) -> Result<Sorted, FileError> {
+    pub fn sorted(mut self) -> Result<SortedRecords, FileError> {
         let directory = self.directory.clone();
         let mut runs: Vec<Box<dyn BufRead>> = Vec::new();
-        if self.file.is_none() {
+        if self.runs_file.is_none() {
             let mut run = Vec::new();
             self.drain_sorted_to(&mut run).at("sort in", &directory)?;
             runs.push(Box::new(Cursor::new(run)));
@@ -110,14 +110,14 @@ impl Sorter {
         }
 
         // Free the record buffer, because the read buffers take over its share of memory.
-        drop(mem::take(&mut self.records));
-        drop(mem::take(&mut self.spans));
-        if let Some(file) = &self.file {
-            let capacity = self.run_bytes / self.run_ends.len().max(1);
+        drop(mem::take(&mut self.record_buffer));
+        drop(mem::take(&mut self.record_spans));
+        if let Some(file) = &self.runs_file {
+            let capacity = self.target_run_bytes / self.run_end_offsets.len().max(1);
             let capacity = capacity.clamp(MIN_READ_BYTES, MAX_READ_BYTES);
             let mut position = 0;
-            for end in &self.run_ends {
-                let run = RunReader {
+            for end in &self.run_end_offsets {
+                let run = SortedRunReader {
                     file: Arc::clone(file),
                     position,
                     end: *end,
@@ -127,7 +127,7 @@ impl Sorter {
             }
         }
 
-        let mut sorted = Sorted {
+        let mut sorted = SortedRecords {
             directory,
             runs,
             run_heads: BinaryHeap::new(),
@@ -140,11 +140,11 @@ impl Sorter {
 
     /// Moves the buffered records to the file, as one sorted run.
     fn write_run(&mut self) -> Result<(), FileError> {
-        let file = match &self.file {
+        let file = match &self.runs_file {
             Some(file) => Arc::clone(file),
             None => {
                 let file = Arc::new(nameless_file(&self.directory)?);
-                Arc::clone(self.file.insert(file))
+                Arc::clone(self.runs_file.insert(file))
             }
         };
 
@@ -156,24 +156,24 @@ impl Sorter {
         drop(out);
 
         let end = file.metadata().at("stat a file in", &directory)?.len();
-        self.run_ends.push(end);
+        self.run_end_offsets.push(end);
         Ok(())
     }
 
     /// Writes the buffered records in key order, and empties the buffer.
     fn drain_sorted_to(&mut self, out: &mut dyn Write) -> io::Result<()> {
-        let records = &self.records;
+        let records = &self.record_buffer;
         let key = |span: &RecordSpan| &records[span.key_start..span.value_start];
-        self.spans.sort_by(|a, b| key(a).cmp(key(b)));
+        self.record_spans.sort_by(|a, b| key(a).cmp(key(b)));
 
         // On disk, a record is the length of its key, the length of its value, and then both.
-        for span in &self.spans {
+        for span in &self.record_spans {
             out.write_all(&(span.value_start - span.key_start).to_le_bytes())?;
             out.write_all(&(span.end - span.value_start).to_le_bytes())?;
             out.write_all(&records[span.key_start..span.end])?;
         }
-        self.spans.clear();
-        self.records.clear();
+        self.record_spans.clear();
+        self.record_buffer.clear();
         Ok(())
     }
 }
@@ -188,13 +188,13 @@ fn nameless_file(directory: &Path) -> Result<File, FileError> {
 }
 
 /// Reads one run from the file that all runs share.
-struct RunReader {
+struct SortedRunReader {
     file: Arc<File>,
     position: u64,
     end: u64,
 }
 
-impl Read for RunReader {
+impl Read for SortedRunReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let remaining_bytes = usize::try_from(self.end - self.position).unwrap_or(usize::MAX);
         let max_bytes = remaining_bytes.min(buffer.len());
@@ -205,7 +205,7 @@ impl Read for RunReader {
 }
 
 /// Records in the order of their keys.
-pub struct Sorted {
+pub struct SortedRecords {
     directory: PathBuf,
     runs: Vec<Box<dyn BufRead>>,
     /// The next record of each run, with the lowest key on top.
@@ -216,7 +216,7 @@ pub struct Sorted {
 /// the sort stable.
 type RunHead = (Vec<u8>, usize, Vec<u8>);
 
-impl Sorted {
+impl SortedRecords {
     /// Returns the directory of the file with the runs.
     pub(crate) fn directory(&self) -> &Path {
         &self.directory

@@ -3,7 +3,7 @@
 //!
 //! The store's contents are derived from the block log. Each checkpoint is written in one
 //! transaction, so a crash leaves the last checkpoint or the one before it. Readers hold a
-//! [`Base`], an immutable view of one checkpoint.
+//! [`CheckpointView`], an immutable view of one checkpoint.
 //!
 //! A damaged file never serves a wrong value, because each block of the file is checked when it is
 //! read (see `checked_file`). After the first damaged block the store refuses all use, and the next
@@ -31,38 +31,38 @@ use std::{
 
 use alloy_primitives::B256;
 use axolotl_common::Origin;
-use axolotl_ledger::{StateDiff, StateError, Tx, state::Branch};
+use axolotl_ledger::{StateDiff, StateError, Tx, state::TrieBranch};
 use redb::{Database, ReadableDatabase, ReadableTable, Value};
 
 use self::{
-    levels::{LevelWriter, Run},
-    short_index::ShortIndex,
+    levels::{LevelEntryBatch, LevelWriter},
+    short_index::TxHashPrefixIndex,
 };
-pub use super::checked_file::{DamagedBlock, FoundDamage};
+pub use super::checked_file::{DamagedFileBlock, FoundDamage};
 use axolotl_files::hint;
 
 use super::{
-    Access,
-    checked_file::CheckedFile,
+    DiskAccess,
+    checked_file::ChecksummedFile,
     schema::{
         ACCOUNT_BRANCHES, ACCOUNT_HISTORY, ACCOUNTS, BLOCKS, CHANGES, CHECKPOINT, CODE,
         COMPACT_VERSION, COPY, Checkpoint, EPOCHS, FIRST_STATE, LEVELED_VERSION, LOGS, META,
         SCHEMA_VERSION, SHORT_TRANSACTIONS, STORAGE, STORAGE_BRANCHES, STORAGE_HISTORY,
-        TRANSACTIONS, encode_account, slot_key, trimmed,
+        TRANSACTIONS, encode_account, encode_slot_value, slot_key,
     },
 };
 
 pub use self::{
-    addresses::{AddressKey, Order, TxPosition},
-    base::Base,
-    history::{Changed, MIN_STATE_BLOCKS, Past, Reverse, StateHistory},
-    logs::LogTerm,
+    addresses::{AddressKey, TransactionListOrder, TxPosition},
+    base::CheckpointView,
+    history::{ChangedKeys, HistoricalState, MIN_STATE_BLOCKS, ReverseDiff, StateHistoryRetention},
+    logs::LogSearchTerm,
     scrub::ScrubCursor,
 };
 
 /// Why the store failed.
 #[derive(Debug, thiserror::Error)]
-pub enum StoreError {
+pub enum StateStoreError {
     /// redb failed.
     #[error("state store {}: {source}{}", path.display(), advice(source))]
     Database {
@@ -84,7 +84,7 @@ pub enum StoreError {
     },
 }
 
-impl StoreError {
+impl StateStoreError {
     /// Returns whether the file is damaged and must be replaced.
     pub fn is_damage(&self) -> bool {
         match self {
@@ -103,8 +103,8 @@ impl StoreError {
     }
 }
 
-impl From<StoreError> for StateError {
-    fn from(error: StoreError) -> Self {
+impl From<StateStoreError> for StateError {
+    fn from(error: StateStoreError) -> Self {
         Self(error.to_string())
     }
 }
@@ -127,49 +127,51 @@ fn is_no_database(error: &redb::Error) -> bool {
 
 /// The path of a store and any damage found in it, from which errors are built.
 #[derive(Clone, Debug)]
-struct StoreFile {
+struct StateStoreFile {
     path: PathBuf,
-    found: FoundDamage,
+    found_damage: FoundDamage,
 }
 
-impl StoreFile {
+impl StateStoreFile {
     /// Converts an error of redb. Known damage takes precedence, because redb then reports only
     /// that an earlier read failed.
-    fn failed(&self, source: impl Into<redb::Error>) -> StoreError {
-        self.damage().unwrap_or_else(|| StoreError::Database {
+    fn to_error(&self, source: impl Into<redb::Error>) -> StateStoreError {
+        self.damage().unwrap_or_else(|| StateStoreError::Database {
             path: self.path.clone(),
             source: source.into(),
         })
     }
 
-    fn damage(&self) -> Option<StoreError> {
-        self.found.get().map(|damage| StoreError::Damaged {
-            path: self.path.clone(),
-            why: Box::new(*damage),
-        })
+    fn damage(&self) -> Option<StateStoreError> {
+        self.found_damage
+            .get()
+            .map(|damage| StateStoreError::Damaged {
+                path: self.path.clone(),
+                why: Box::new(*damage),
+            })
     }
 }
 
 /// The changes since the last checkpoint: new state, previous values, and index entries.
 #[derive(Debug, Default)]
-pub struct Pending {
+pub struct PendingChanges {
     /// Changes of the state.
     pub diff: StateDiff,
     /// The values that each block overwrote, in block order.
-    pub history: Vec<Arc<Reverse>>,
+    pub reverse_diffs: Vec<Arc<ReverseDiff>>,
     /// Height and index by transaction hash.
-    pub transactions: HashMap<B256, (u64, u32)>,
+    pub transaction_positions: HashMap<B256, (u64, u32)>,
     /// Height by block hash.
-    pub blocks: HashMap<B256, u64>,
+    pub height_by_block_hash: HashMap<B256, u64>,
     /// For each search term, the ascending heights of the blocks with matching logs.
-    pub logs: BTreeMap<LogTerm, Vec<u64>>,
+    pub heights_by_log_term: BTreeMap<LogSearchTerm, Vec<u64>>,
     /// Transactions by address, if the node keeps that index.
-    pub addresses: BTreeSet<AddressKey>,
+    pub address_index_entries: BTreeSet<AddressKey>,
     /// The heights of the blocks that carry an epoch record or were adopted by one. These blocks
     /// suffice to follow the epochs.
-    pub epochs: Vec<u64>,
+    pub epoch_record_heights: Vec<u64>,
     /// Approximate size in memory, bytes.
-    pub bytes: usize,
+    pub memory_bytes: usize,
 }
 
 /// Approximate memory of an account in a map, with its key.
@@ -192,16 +194,16 @@ pub fn diff_bytes(diff: &StateDiff) -> usize {
         + branches
 }
 
-fn branch_bytes(branch: &Option<Arc<Branch>>) -> usize {
+fn branch_bytes(branch: &Option<Arc<TrieBranch>>) -> usize {
     BRANCH_BYTES + branch.as_ref().map_or(0, |branch| branch.size())
 }
 
-impl Pending {
+impl PendingChanges {
     /// Adds the state changes of one more block.
     pub fn add(&mut self, diff: StateDiff) {
         for (key, account) in diff.accounts {
             if self.diff.accounts.insert(key, account).is_none() {
-                self.bytes += ACCOUNT_BYTES;
+                self.memory_bytes += ACCOUNT_BYTES;
             }
         }
 
@@ -209,7 +211,7 @@ impl Pending {
             let pending_slots = self.diff.storage.entry(account).or_default();
             for (slot, value) in slots {
                 if pending_slots.insert(slot, value).is_none() {
-                    self.bytes += SLOT_BYTES;
+                    self.memory_bytes += SLOT_BYTES;
                 }
             }
         }
@@ -217,22 +219,22 @@ impl Pending {
         for (hash, code) in diff.code {
             let bytes = code.len() + SLOT_BYTES;
             if self.diff.code.insert(hash, code).is_none() {
-                self.bytes += bytes;
+                self.memory_bytes += bytes;
             }
         }
 
         for (key, branch) in diff.branches {
-            self.bytes += branch_bytes(&branch);
+            self.memory_bytes += branch_bytes(&branch);
             if let Some(old) = self.diff.branches.insert(key, branch) {
-                self.bytes -= branch_bytes(&old);
+                self.memory_bytes -= branch_bytes(&old);
             }
         }
     }
 
     /// Adds the values that one more block overwrote.
-    pub fn remember(&mut self, reverse: Arc<Reverse>) {
-        self.bytes += diff_bytes(&reverse.diff);
-        self.history.push(reverse);
+    pub fn add_reverse_diff(&mut self, reverse: Arc<ReverseDiff>) {
+        self.memory_bytes += diff_bytes(&reverse.overwritten_values);
+        self.reverse_diffs.push(reverse);
     }
 
     /// Adds the index entries of one more block.
@@ -241,17 +243,18 @@ impl Pending {
         hash: B256,
         height: u64,
         transactions: &[Tx],
-        logs: &BTreeSet<LogTerm>,
+        logs: &BTreeSet<LogSearchTerm>,
     ) {
-        self.bytes += (1 + transactions.len()) * ENTRY_BYTES;
-        self.blocks.insert(hash, height);
+        self.memory_bytes += (1 + transactions.len()) * ENTRY_BYTES;
+        self.height_by_block_hash.insert(hash, height);
         for (index, tx) in transactions.iter().enumerate() {
-            self.transactions.insert(tx.hash(), (height, index as u32));
+            self.transaction_positions
+                .insert(tx.hash(), (height, index as u32));
         }
 
         for term in logs {
-            let heights = self.logs.entry(*term).or_default();
-            self.bytes += if heights.is_empty() {
+            let heights = self.heights_by_log_term.entry(*term).or_default();
+            self.memory_bytes += if heights.is_empty() {
                 ENTRY_BYTES
             } else {
                 size_of::<u64>()
@@ -268,13 +271,13 @@ const MIN_BYTES_TO_RELEASE_PAGES: usize = 256 << 10;
 
 /// The database of a node's state, state history and indexes.
 pub struct StateStore {
-    file: StoreFile,
+    file: StateStoreFile,
     database: Database,
-    history_retention: StateHistory,
+    history_retention: StateHistoryRetention,
     /// Whether the index by address is kept.
     has_address_index: bool,
     /// Whether new transactions are indexed by a prefix of their hashes.
-    has_short_index: AtomicBool,
+    has_hash_prefix_index: AtomicBool,
     origin: Origin,
 }
 
@@ -291,9 +294,13 @@ impl StateStore {
     /// index by address is enabled separately, with [`StateStore::with_addresses`].
     ///
     /// # Errors
-    /// When it cannot be opened; see [`StoreError::is_damage`].
-    pub fn open(path: &Path, cache_bytes: usize, keep: StateHistory) -> Result<Self, StoreError> {
-        Self::open_as(Access::ReadWrite, path, cache_bytes, keep)
+    /// When it cannot be opened; see [`StateStoreError::is_damage`].
+    pub fn open(
+        path: &Path,
+        cache_bytes: usize,
+        keep: StateHistoryRetention,
+    ) -> Result<Self, StateStoreError> {
+        Self::open_as(DiskAccess::ReadWrite, path, cache_bytes, keep)
     }
 
     /// Opens the store like [`Self::open`], with a choice of access.
@@ -301,38 +308,39 @@ impl StateStore {
     /// # Errors
     /// As [`Self::open`].
     pub fn open_as(
-        access: Access,
+        access: DiskAccess,
         path: &Path,
         cache_bytes: usize,
-        keep: StateHistory,
-    ) -> Result<Self, StoreError> {
-        let opened = CheckedFile::open(path, access).map_err(|source| StoreError::Database {
+        keep: StateHistoryRetention,
+    ) -> Result<Self, StateStoreError> {
+        let opened =
+            ChecksummedFile::open(path, access).map_err(|source| StateStoreError::Database {
+                path: path.to_owned(),
+                source: source.into(),
+            })?;
+        let file = StateStoreFile {
             path: path.to_owned(),
-            source: source.into(),
-        })?;
-        let file = StoreFile {
-            path: path.to_owned(),
-            found: opened.found(),
+            found_damage: opened.found(),
         };
         let database = Database::builder()
             .set_cache_size(cache_bytes)
             .create_with_backend(opened)
-            .map_err(|e| file.failed(e))?;
+            .map_err(|e| file.to_error(e))?;
 
         let store = Self {
             file,
             database,
             history_retention: keep,
             has_address_index: false,
-            has_short_index: AtomicBool::new(false),
+            has_hash_prefix_index: AtomicBool::new(false),
             origin: Origin::ZERO,
         };
-        store.create_tables().map_err(|e| store.file.failed(e))?;
+        store.create_tables().map_err(|e| store.file.to_error(e))?;
 
         // A store that already has entries in the short index keeps using it.
-        let open_short_index = || ShortIndex::open(&store.database.begin_read()?);
+        let open_short_index = || TxHashPrefixIndex::open(&store.database.begin_read()?);
         if open_short_index()
-            .map_err(|e| store.file.failed(e))?
+            .map_err(|e| store.file.to_error(e))?
             .is_some()
         {
             store.begin_short_index();
@@ -343,12 +351,12 @@ impl StateStore {
     /// Indexes further transactions by a prefix of their hashes. Once it has written such entries,
     /// the store keeps doing so, and releases up to 0.5 cannot read it.
     pub fn begin_short_index(&self) {
-        self.has_short_index.store(true, Ordering::Release);
+        self.has_hash_prefix_index.store(true, Ordering::Release);
     }
 
     /// Returns whether further transactions are indexed by a prefix of their hashes.
     pub fn has_short_index(&self) -> bool {
-        self.has_short_index.load(Ordering::Acquire)
+        self.has_hash_prefix_index.load(Ordering::Acquire)
     }
 
     /// Sets the height that the store reports until its first checkpoint.
@@ -396,14 +404,14 @@ impl StateStore {
 
     /// Returns a shared handle to the first damage that any read finds.
     pub fn found_damage(&self) -> FoundDamage {
-        Arc::clone(&self.file.found)
+        Arc::clone(&self.file.found_damage)
     }
 
     /// Checks that no read has met damage so far. Reads nothing itself.
     ///
     /// # Errors
-    /// [`StoreError::Damaged`], with the first damage.
-    pub fn check_damage(&self) -> Result<(), StoreError> {
+    /// [`StateStoreError::Damaged`], with the first damage.
+    pub fn check_damage(&self) -> Result<(), StateStoreError> {
         self.file.damage().map_or(Ok(()), Err)
     }
 
@@ -411,16 +419,16 @@ impl StateStore {
     ///
     /// # Errors
     /// When the store fails or the checkpoint cannot be read.
-    pub fn base(&self) -> Result<(Option<Checkpoint>, Base), StoreError> {
+    pub fn checkpoint_view(&self) -> Result<(Option<Checkpoint>, CheckpointView), StateStoreError> {
         let read = self
             .database
             .begin_read()
-            .map_err(|e| self.file.failed(e))?;
-        let stored = read_checkpoint(&read).map_err(|e| self.file.failed(e))?;
+            .map_err(|e| self.file.to_error(e))?;
+        let stored = read_checkpoint(&read).map_err(|e| self.file.to_error(e))?;
         let checkpoint = stored
             .map(|bytes| Checkpoint::decode(&bytes))
             .transpose()
-            .map_err(|why| StoreError::Damaged {
+            .map_err(|why| StateStoreError::Damaged {
                 path: self.file.path.clone(),
                 why: why.into(),
             })?;
@@ -428,7 +436,8 @@ impl StateStore {
         let height = checkpoint
             .as_ref()
             .map_or(self.origin.height().0, Checkpoint::height);
-        let base = Base::open(&read, &self.file, height).map_err(|e| self.file.failed(e))?;
+        let base =
+            CheckpointView::open(&read, &self.file, height).map_err(|e| self.file.to_error(e))?;
         Ok((checkpoint, base))
     }
 
@@ -436,7 +445,11 @@ impl StateStore {
     ///
     /// # Errors
     /// When the store fails. The previous checkpoint stays intact.
-    pub fn commit(&self, pending: &Pending, checkpoint: &Checkpoint) -> Result<(), StoreError> {
+    pub fn commit(
+        &self,
+        pending: &PendingChanges,
+        checkpoint: &Checkpoint,
+    ) -> Result<(), StateStoreError> {
         self.commit_paced(pending, checkpoint, &mut || {})
     }
 
@@ -447,16 +460,16 @@ impl StateStore {
     /// As [`Self::commit`].
     pub fn commit_paced(
         &self,
-        pending: &Pending,
+        pending: &PendingChanges,
         checkpoint: &Checkpoint,
         pause: &mut dyn FnMut(),
-    ) -> Result<(), StoreError> {
+    ) -> Result<(), StateStoreError> {
         self.write_checkpoint(pending, checkpoint, pause)
-            .map_err(|source| self.file.failed(source))
+            .map_err(|source| self.file.to_error(source))
     }
 
     /// Lets the next checkpoint reuse the pages that the last one replaced. redb frees pages only
-    /// at the end of a commit, and a [`Base`] still needed them then. Without this empty commit the
+    /// at the end of a commit, and a [`CheckpointView`] still needed them then. Without this empty commit the
     /// file holds the replaced pages of two checkpoints.
     fn release_pages(&self) -> Result<(), redb::Error> {
         let mut write = self.database.begin_write()?;
@@ -466,11 +479,11 @@ impl StateStore {
 
     fn write_checkpoint(
         &self,
-        pending: &Pending,
+        pending: &PendingChanges,
         checkpoint: &Checkpoint,
         pause: &mut dyn FnMut(),
     ) -> Result<(), redb::Error> {
-        if pending.bytes >= MIN_BYTES_TO_RELEASE_PAGES {
+        if pending.memory_bytes >= MIN_BYTES_TO_RELEASE_PAGES {
             self.release_pages()?;
         }
 
@@ -483,7 +496,7 @@ impl StateStore {
         let header = &checkpoint.header;
         history::update(
             &mut levels,
-            &pending.history,
+            &pending.reverse_diffs,
             self.history_retention,
             (header.number, header.timestamp),
         )?;
@@ -494,7 +507,7 @@ impl StateStore {
         // store where possible.
         let version = if has_short_index {
             COMPACT_VERSION
-        } else if levels.has_state_levels {
+        } else if levels.has_upper_state_levels {
             LEVELED_VERSION
         } else {
             SCHEMA_VERSION
@@ -521,7 +534,7 @@ impl StateStore {
     ///
     /// # Errors
     /// When the store fails; nothing is written then.
-    pub fn add_index(&self, pending: &Pending) -> Result<(), StoreError> {
+    pub fn add_index(&self, pending: &PendingChanges) -> Result<(), StateStoreError> {
         let add = || {
             let mut write = self.database.begin_write()?;
             write.set_quick_repair(true);
@@ -535,21 +548,25 @@ impl StateStore {
             }
             Ok(write.commit()?)
         };
-        add().map_err(|source: redb::Error| self.file.failed(source))
+        add().map_err(|source: redb::Error| self.file.to_error(source))
     }
 
     /// Indexes the logs of a block whose receipts arrived late; durable when this returns.
     ///
     /// # Errors
     /// When the store fails; nothing is written then.
-    pub fn add_logs(&self, height: u64, terms: &BTreeSet<LogTerm>) -> Result<(), StoreError> {
+    pub fn add_logs(
+        &self,
+        height: u64,
+        terms: &BTreeSet<LogSearchTerm>,
+    ) -> Result<(), StateStoreError> {
         let add = || {
             let mut write = self.database.begin_write()?;
             write.set_quick_repair(true);
             logs::add_late(&write, height, terms)?;
             Ok(write.commit()?)
         };
-        add().map_err(|source: redb::Error| self.file.failed(source))
+        add().map_err(|source: redb::Error| self.file.to_error(source))
     }
 
     /// Adds disjoint parts of another node's state to a store without a checkpoint, and notes how
@@ -557,7 +574,7 @@ impl StateStore {
     ///
     /// # Errors
     /// When the store fails; nothing is written then.
-    pub fn add_copied(&self, parts: &[StateDiff], progress: &[u8]) -> Result<(), StoreError> {
+    pub fn add_copied(&self, parts: &[StateDiff], progress: &[u8]) -> Result<(), StateStoreError> {
         let add = || {
             let mut write = self.database.begin_write()?;
             write.set_quick_repair(true);
@@ -565,7 +582,7 @@ impl StateStore {
             write.open_table(META)?.insert(COPY, progress)?;
             Ok(write.commit()?)
         };
-        add().map_err(|source: redb::Error| self.file.failed(source))
+        add().map_err(|source: redb::Error| self.file.to_error(source))
     }
 
     /// Returns the progress that [`StateStore::add_copied`] recorded last, or `None` if no copy is
@@ -573,13 +590,13 @@ impl StateStore {
     ///
     /// # Errors
     /// When the store fails.
-    pub fn copy_progress(&self) -> Result<Option<Vec<u8>>, StoreError> {
+    pub fn copy_progress(&self) -> Result<Option<Vec<u8>>, StateStoreError> {
         let read = || {
             let meta = self.database.begin_read()?.open_table(META)?;
             let stored = meta.get(COPY)?;
             Ok(stored.map(|value| value.value().to_vec()))
         };
-        read().map_err(|source: redb::Error| self.file.failed(source))
+        read().map_err(|source: redb::Error| self.file.to_error(source))
     }
 }
 
@@ -604,7 +621,7 @@ fn write_state(levels: &mut LevelWriter<'_>, diffs: &[StateDiff]) -> Result<(), 
         .flat_map(|(account, slots)| {
             slots
                 .iter()
-                .map(|(slot, value)| (slot_key(account, slot), trimmed(value)))
+                .map(|(slot, value)| (slot_key(account, slot), encode_slot_value(value)))
         });
     levels.change_state(&STORAGE, slots.collect(), &is_removal)?;
 
@@ -612,17 +629,20 @@ fn write_state(levels: &mut LevelWriter<'_>, diffs: &[StateDiff]) -> Result<(), 
         let branches = diffs
             .iter()
             .flat_map(|diff| &diff.branches)
-            .filter(|(key, _)| key.account.is_some() == is_storage)
+            .filter(|(key, _)| key.storage_trie_account.is_some() == is_storage)
             .map(|(key, branch)| {
                 (
                     key.encode(),
-                    branch.as_deref().map(Branch::encode).unwrap_or_default(),
+                    branch
+                        .as_deref()
+                        .map(TrieBranch::encode)
+                        .unwrap_or_default(),
                 )
             });
         levels.change_state(tables, branches.collect(), &is_removal)?;
     }
 
-    let mut code = levels.write.open_table(CODE)?;
+    let mut code = levels.transaction.open_table(CODE)?;
     for (hash, bytes) in diffs.iter().flat_map(|diff| &diff.code) {
         code.insert(&hash.0, &bytes[..])?;
     }
@@ -632,21 +652,21 @@ fn write_state(levels: &mut LevelWriter<'_>, diffs: &[StateDiff]) -> Result<(), 
 /// Writes the pending entries of the log, epoch, transaction and block indexes.
 fn write_index(
     levels: &mut LevelWriter<'_>,
-    pending: &Pending,
+    pending: &PendingChanges,
     has_short_index: bool,
 ) -> Result<(), redb::Error> {
-    let write = levels.write;
-    logs::add(write, &pending.logs)?;
+    let write = levels.transaction;
+    logs::add(write, &pending.heights_by_log_term)?;
 
     let mut epochs = write.open_table(EPOCHS)?;
-    for height in &pending.epochs {
+    for height in &pending.epoch_record_heights {
         epochs.insert(height, ())?;
     }
 
     // A transaction whose position does not fit into a short key is indexed by its full hash.
-    let mut by_full_hash = Run::default();
-    let mut by_prefix = Run::default();
-    for (hash, position) in &pending.transactions {
+    let mut by_full_hash = LevelEntryBatch::default();
+    let mut by_prefix = LevelEntryBatch::default();
+    for (hash, position) in &pending.transaction_positions {
         match short_index::key(hash, *position).filter(|_| has_short_index) {
             Some(key) => by_prefix.push(&key, &[]),
             None => by_full_hash.push(&hash.0, <(u64, u32)>::as_bytes(position).as_ref()),
@@ -658,7 +678,7 @@ fn write_index(
     }
 
     let blocks = pending
-        .blocks
+        .height_by_block_hash
         .iter()
         .map(|(hash, height)| (hash, u64::as_bytes(height)));
     levels.add_to_index(&BLOCKS, blocks.collect())

@@ -16,7 +16,7 @@ use rustix::{
 };
 use serde::Serialize;
 
-use crate::state_store::{StoreError, sizes};
+use crate::state_store::{StateStoreError, sizes};
 
 /// The unit of `st_blocks`.
 const STAT_BLOCK_BYTES: u64 = 512;
@@ -29,7 +29,7 @@ pub enum DiskUsageError {
     File(#[from] FileError),
     /// The state store cannot be read.
     #[error(transparent)]
-    Store(#[from] StoreError),
+    Store(#[from] StateStoreError),
     /// There is no state store.
     #[error("{}: no state store; specify the data directory of a node that has run", .0.display())]
     NoStore(PathBuf),
@@ -101,16 +101,16 @@ impl DiskUsage {
         ];
         let mut transactions = 0;
         let mut free_store_bytes = store_bytes;
-        for table in tables.iter().filter(|table| table.entries > 0) {
+        for table in tables.iter().filter(|table| table.entry_count > 0) {
             if table.indexes_transactions() {
-                transactions += table.entries;
+                transactions += table.entry_count;
             }
-            free_store_bytes = free_store_bytes.saturating_sub(table.bytes);
+            free_store_bytes = free_store_bytes.saturating_sub(table.page_bytes);
             parts.push(DiskPart {
                 name: format!("state/{}", table.name),
-                bytes: table.bytes,
-                entries: Some(table.entries),
-                stored_bytes: Some(table.stored_bytes),
+                bytes: table.page_bytes,
+                entries: Some(table.entry_count),
+                stored_bytes: Some(table.key_value_bytes),
             });
         }
 

@@ -9,15 +9,15 @@ use crate::queue::PooledTx;
 
 /// What the last block left waiting in the pool.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Backlog {
+pub(super) struct PoolBacklog {
     /// The pool's newest arrival number when the last block was applied. Transactions up to this
     /// number arrived in time for the next block.
-    newest_arrival: u64,
+    last_arrival_before_block: u64,
     /// The highest tip that the last block passed over.
     pub(super) highest_skipped_tip: Option<u128>,
 }
 
-impl Backlog {
+impl PoolBacklog {
     /// Returns the backlog after one more block. `heads` yields the first transaction of each
     /// sender, best first.
     pub(super) fn after<'a>(
@@ -35,12 +35,13 @@ impl Backlog {
         // Cap the tip at what the block's transactions paid, because a high bid costs its sender
         // nothing as long as no block includes it.
         let highest_skipped_tip = highest_paid_tip.and_then(|paid_tip| {
-            let skipped = heads.find(|pooled| pooled.arrival_number <= self.newest_arrival)?;
+            let skipped =
+                heads.find(|pooled| pooled.arrival_number <= self.last_arrival_before_block)?;
             Some(skipped.tx.effective_tip(base_fee)?.min(paid_tip))
         });
 
         Self {
-            newest_arrival,
+            last_arrival_before_block: newest_arrival,
             highest_skipped_tip,
         }
     }

@@ -14,13 +14,13 @@ use std::{
 };
 
 use alloy_primitives::Address;
-use axolotl_ledger::{SkipReason, TransactionError, Tx, TxSource};
+use axolotl_ledger::{SenderSkipReason, TransactionError, Tx, TxSource};
 use parking_lot::Mutex;
 
 use super::{
     dropped::DropReason,
     pool::Pool,
-    queue::{HeadKey, PooledTx},
+    queue::{PooledTx, SenderPriorityKey},
 };
 
 /// Senders taken from the index at once.
@@ -28,13 +28,13 @@ const SENDERS_PER_BATCH: usize = 32;
 
 /// The best transaction of a sender that was not handed out yet.
 #[derive(Debug)]
-struct Candidate {
+struct CandidateTransaction {
     tip: u128,
     arrival_number: Reverse<u64>,
     tx: Tx,
 }
 
-impl Candidate {
+impl CandidateTransaction {
     /// Returns `None` if the transaction is heavy, or cannot pay this base fee.
     fn new(pool: &Pool, pooled: &PooledTx, base_fee: u64) -> Option<Self> {
         if pool.is_heavy(&pooled.tx.hash()) {
@@ -52,21 +52,21 @@ impl Candidate {
     }
 }
 
-impl PartialEq for Candidate {
+impl PartialEq for CandidateTransaction {
     fn eq(&self, other: &Self) -> bool {
         self.key() == other.key()
     }
 }
 
-impl Eq for Candidate {}
+impl Eq for CandidateTransaction {}
 
-impl PartialOrd for Candidate {
+impl PartialOrd for CandidateTransaction {
     fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl Ord for Candidate {
+impl Ord for CandidateTransaction {
     fn cmp(&self, other: &Self) -> std::cmp::Ordering {
         self.key().cmp(&other.key())
     }
@@ -78,11 +78,11 @@ impl Ord for Candidate {
 pub struct BestTransactions {
     pool: Arc<Mutex<Pool>>,
     base_fee: u64,
-    candidates: BinaryHeap<Candidate>,
+    candidates: BinaryHeap<CandidateTransaction>,
     /// The senders that were taken from the pool's index.
-    taken_senders: BTreeSet<Address>,
+    senders_taken_from_index: BTreeSet<Address>,
     /// The last key that was read from the index.
-    index_cursor: Option<HeadKey>,
+    index_cursor: Option<SenderPriorityKey>,
     /// The generation of the index to which `index_cursor` belongs.
     index_generation: u64,
     /// No sender in the unread part of the index pays a higher tip than this.
@@ -100,7 +100,7 @@ impl BestTransactions {
             pool,
             base_fee,
             candidates: BinaryHeap::new(),
-            taken_senders: BTreeSet::new(),
+            senders_taken_from_index: BTreeSet::new(),
             index_cursor: None,
             index_generation: 0,
             max_unread_tip: i128::MAX,
@@ -112,7 +112,7 @@ impl BestTransactions {
 
     #[cfg(test)]
     pub(super) fn senders_taken(&self) -> usize {
-        self.taken_senders.len()
+        self.senders_taken_from_index.len()
     }
 
     /// Returns whether the unread part of the index may hold a transaction that beats all
@@ -141,8 +141,8 @@ impl BestTransactions {
             count += 1;
             self.index_cursor = Some(key);
             self.max_unread_tip = key.price.0.saturating_add(slack);
-            if let Some(candidate) = Candidate::new(&pool, pooled, self.base_fee)
-                && self.taken_senders.insert(key.sender)
+            if let Some(candidate) = CandidateTransaction::new(&pool, pooled, self.base_fee)
+                && self.senders_taken_from_index.insert(key.sender)
             {
                 self.candidates.push(candidate);
             }
@@ -155,7 +155,7 @@ impl BestTransactions {
     fn push_successor(&mut self, tx: &Tx) {
         let pool = self.pool.lock();
         let next = pool.executable_at(&tx.sender(), tx.nonce().saturating_add(1));
-        let next = next.and_then(|pooled| Candidate::new(&pool, pooled, self.base_fee));
+        let next = next.and_then(|pooled| CandidateTransaction::new(&pool, pooled, self.base_fee));
         drop(pool);
         self.candidates.extend(next);
     }
@@ -172,7 +172,7 @@ impl TxSource for BestTransactions {
                 self.pull_batch();
             }
 
-            let Candidate { tx, .. } = self.candidates.pop()?;
+            let CandidateTransaction { tx, .. } = self.candidates.pop()?;
             if self.skipped_senders.contains(&tx.sender()) {
                 continue;
             }
@@ -181,7 +181,7 @@ impl TxSource for BestTransactions {
         }
     }
 
-    fn skip_sender(&mut self, tx: &Tx, why: &SkipReason) {
+    fn skip_sender(&mut self, tx: &Tx, why: &SenderSkipReason) {
         tracing::debug!(hash = %tx.hash(), sender = %tx.sender(), %why, "left out of the block");
         self.last_yielded
             .take_if(|last| last.sender() == tx.sender());

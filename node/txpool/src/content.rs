@@ -9,9 +9,9 @@ use super::queue::{PooledTx, SenderQueue};
 
 /// The result of adding a transaction.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Added {
+pub struct AddTransactionOutcome {
     /// Whether the transaction is executable.
-    pub executable: bool,
+    pub is_executable: bool,
     /// The transaction with the same nonce that was replaced.
     pub replaced: Option<Tx>,
     /// Transactions that became executable, in the order of their nonces, including the new one.
@@ -24,13 +24,13 @@ pub struct Added {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PoolStats {
     /// The number of transactions.
-    pub count: usize,
+    pub transaction_count: usize,
     /// The number of executable transactions.
-    pub executable: usize,
+    pub executable_count: usize,
     /// Approximate size in memory, bytes.
-    pub bytes: usize,
+    pub memory_bytes: usize,
     /// The number of senders.
-    pub senders: usize,
+    pub sender_count: usize,
 }
 
 /// One sender's part of the pool.

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::AtomicU64;
 
-use axolotl_metrics::Catalog;
+use axolotl_metrics::MetricCatalog;
 use prometheus_client::{
     encoding::EncodeLabelSet,
     metrics::{counter::Counter, family::Family, gauge::Gauge},
@@ -25,13 +25,13 @@ pub struct PoolCounters {
     /// Transactions whose execution was interrupted for the first time.
     pub marked_heavy: Counter,
     /// Transactions that were dropped for exceeding the limits of a block of their own.
-    pub set_aside: Counter,
+    pub dropped_over_block_limits: Counter,
     /// Bytes of the journal's file.
     pub journal_bytes: Gauge<u64, AtomicU64>,
     /// Attempts to write the journal that failed.
-    pub journal_failures: Counter,
+    pub journal_write_failures: Counter,
     /// Damaged records that were passed over when the journal was read.
-    pub journal_damaged: Counter,
+    pub damaged_journal_records: Counter,
 }
 
 impl PoolCounters {
@@ -46,7 +46,7 @@ impl PoolCounters {
     }
 
     /// Declares and registers the counters.
-    pub fn declare(&self, catalog: &mut Catalog<'_>) {
+    pub fn declare(&self, catalog: &mut MetricCatalog<'_>) {
         catalog.counter(
             "axolotl_pool_refused_total",
             &["reason"],
@@ -69,7 +69,7 @@ impl PoolCounters {
             "axolotl_pool_set_aside_total",
             &[],
             "Transactions dropped because they exceed the limit of CPU time or of loaded code",
-            self.set_aside.clone(),
+            self.dropped_over_block_limits.clone(),
         );
         catalog.gauge(
             "axolotl_pool_journal_bytes",
@@ -81,13 +81,13 @@ impl PoolCounters {
             "axolotl_pool_journal_failures_total",
             &[],
             "Failed writes to the transaction journal",
-            self.journal_failures.clone(),
+            self.journal_write_failures.clone(),
         );
         catalog.counter(
             "axolotl_pool_journal_damaged_total",
             &[],
             "Damaged journal records skipped at startup",
-            self.journal_damaged.clone(),
+            self.damaged_journal_records.clone(),
         );
     }
 }

@@ -32,7 +32,7 @@ const TRANSACTIONS_PER_THREAD: usize = 8;
 /// The transactions that were decoded last.
 #[derive(Debug)]
 pub(super) struct DecodeCache {
-    newest: Mutex<CachedTransactions>,
+    recently_decoded: Mutex<CachedTransactions>,
     cores: Cores,
 }
 
@@ -46,7 +46,7 @@ struct CachedTransactions {
 impl Default for DecodeCache {
     fn default() -> Self {
         Self {
-            newest: Mutex::default(),
+            recently_decoded: Mutex::default(),
             cores: Cores::available(),
         }
     }
@@ -54,7 +54,7 @@ impl Default for DecodeCache {
 
 impl DecodeCache {
     fn get(&self, hash: &B256) -> Option<Tx> {
-        self.newest.lock().by_hash.get(hash).cloned()
+        self.recently_decoded.lock().by_hash.get(hash).cloned()
     }
 }
 
@@ -82,11 +82,11 @@ impl TxPool {
     /// # Errors
     /// See [`Transaction::decode`].
     pub fn decode(&self, hash: &B256, raw: &[u8]) -> Result<Tx, TransactionError> {
-        if let Some(known) = self.decoded.get(hash) {
+        if let Some(known) = self.decode_cache.get(hash) {
             return Ok(known);
         }
         let tx = Arc::new(Transaction::decode(raw, self.spec.chain.id)?);
-        self.decoded.newest.lock().insert(&tx);
+        self.decode_cache.recently_decoded.lock().insert(&tx);
         Ok(tx)
     }
 
@@ -116,7 +116,7 @@ impl TxPool {
                 .ok()
         };
         let cores = self
-            .decoded
+            .decode_cache
             .cores
             .for_work(unknown.len(), TRANSACTIONS_PER_THREAD);
         for (index, tx) in unknown.iter().zip(cores.map(&unknown, decode)) {

@@ -52,7 +52,7 @@ impl DropReason {
 
 /// A transaction that left the pool without a block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Dropped {
+pub struct DroppedTransaction {
     /// Its hash.
     pub hash: B256,
     /// Why it was dropped.
@@ -61,19 +61,19 @@ pub struct Dropped {
 
 /// The newest dropped transactions.
 #[derive(Debug, Default)]
-pub(super) struct DroppedSet {
+pub(super) struct RecentlyDropped {
     reasons: HashMap<B256, (DropReason, u64)>,
     by_age: BTreeMap<u64, B256>,
     /// Numbers the insertions. `reasons` and `by_age` hold each entry's number.
     insertion_count: u64,
     /// The transactions dropped by the current change of the pool, until they are logged and
     /// counted.
-    unreported: Vec<Dropped>,
+    unreported: Vec<DroppedTransaction>,
 }
 
-impl DroppedSet {
+impl RecentlyDropped {
     pub(super) fn insert(&mut self, hash: B256, reason: DropReason) {
-        self.unreported.push(Dropped { hash, reason });
+        self.unreported.push(DroppedTransaction { hash, reason });
 
         self.remove(&hash);
         self.insertion_count += 1;
@@ -99,7 +99,7 @@ impl DroppedSet {
     }
 
     /// Takes the transactions that were dropped since the last call.
-    pub(super) fn take_unreported(&mut self) -> Vec<Dropped> {
+    pub(super) fn take_unreported(&mut self) -> Vec<DroppedTransaction> {
         std::mem::take(&mut self.unreported)
     }
 }

@@ -21,7 +21,7 @@ pub const INTERRUPTED_MAX: usize = 4_096;
 
 /// Status of an interrupted transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum InterruptionStatus {
     /// It waits for a block of its own.
     Heavy,
     /// It exceeds the limits of a transaction.
@@ -30,7 +30,7 @@ pub enum Standing {
 
 /// An interrupted transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Interrupted {
+pub struct InterruptedTransaction {
     /// Hash of the transaction.
     pub hash: B256,
     /// Its sender.
@@ -38,21 +38,21 @@ pub struct Interrupted {
     /// Its nonce.
     pub nonce: u64,
     /// Its status.
-    pub standing: Standing,
+    pub status: InterruptionStatus,
 }
 
 /// The interrupted transactions that are remembered, at most [`INTERRUPTED_MAX`].
 #[derive(Debug, Default)]
-pub(super) struct InterruptedSet {
-    by_hash: HashMap<B256, (Interrupted, u64)>,
+pub(super) struct InterruptedTransactions {
+    by_hash: HashMap<B256, (InterruptedTransaction, u64)>,
     by_nonce: BTreeSet<(Address, u64, B256)>,
     by_age: BTreeMap<u64, B256>,
     /// Numbers the insertions. `by_hash` and `by_age` hold each entry's number.
     insertion_count: u64,
 }
 
-impl InterruptedSet {
-    pub(super) fn insert(&mut self, new: Interrupted) {
+impl InterruptedTransactions {
+    pub(super) fn insert(&mut self, new: InterruptedTransaction) {
         self.remove(&new.hash);
         self.insertion_count += 1;
         self.by_hash.insert(new.hash, (new, self.insertion_count));
@@ -92,13 +92,13 @@ impl InterruptedSet {
     }
 
     pub(super) fn is_heavy(&self, hash: &B256) -> bool {
-        let standing = self.by_hash.get(hash).map(|(known, _)| known.standing);
-        standing == Some(Standing::Heavy)
+        let standing = self.by_hash.get(hash).map(|(known, _)| known.status);
+        standing == Some(InterruptionStatus::Heavy)
     }
 
     pub(super) fn is_set_aside(&self, hash: &B256) -> bool {
-        let standing = self.by_hash.get(hash).map(|(known, _)| known.standing);
-        standing == Some(Standing::SetAside)
+        let standing = self.by_hash.get(hash).map(|(known, _)| known.status);
+        standing == Some(InterruptionStatus::SetAside)
     }
 
     pub(super) fn len(&self) -> usize {
@@ -106,7 +106,7 @@ impl InterruptedSet {
     }
 
     /// Iterates over all entries, the oldest first.
-    pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = Interrupted> {
+    pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = InterruptedTransaction> {
         self.by_age
             .values()
             .filter_map(|hash| self.by_hash.get(hash))

@@ -44,20 +44,22 @@ use std::{
 
 use alloy_primitives::{Address, B256, keccak256};
 use axolotl_common::{ChainParams, Fork};
-use axolotl_ledger::{ChainSpec, Rules, Transaction, TransactionError, Tx, transaction::FeeCaps};
+use axolotl_ledger::{
+    ChainSpec, EthereumFork, Transaction, TransactionError, Tx, transaction::FeeCaps,
+};
 use axolotl_shares::ClientPath;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, broadcast};
 
 pub use best::BestTransactions;
-pub use content::{Added, PoolStats, PoolWork, SenderContent};
+pub use content::{AddTransactionOutcome, PoolStats, PoolWork, SenderContent};
 pub use counters::PoolCounters;
-pub use dropped::{DropReason, Dropped};
-pub use interrupted::{Interrupted, Standing};
-pub use journal::{JournalFailure, JournalOptions, Recovered};
+pub use dropped::{DropReason, DroppedTransaction};
+pub use interrupted::{InterruptedTransaction, InterruptionStatus};
+pub use journal::{JournalFailure, JournalOptions, RecoveredJournal};
 pub use limits::{SenderState, TxOrigin, TxPoolError, TxPoolLimits};
 pub use pool::Pool;
-pub use waiting::{WaitReason, WaitingPage};
+pub use waiting::{WaitReason, WaitingTransactionsPage};
 
 use decoded::DecodeCache;
 use journal::Journal;
@@ -70,18 +72,18 @@ pub const NEW_TRANSACTIONS_CAPACITY: usize = 4_096;
 pub struct TxPool {
     spec: Arc<ChainSpec>,
     pool: Arc<Mutex<Pool>>,
-    decoded: Arc<DecodeCache>,
+    decode_cache: Arc<DecodeCache>,
     new_transactions: broadcast::Sender<Tx>,
-    changed: Arc<Notify>,
+    work_notification: Arc<Notify>,
     /// Whether the last call of [`work`](Self::work) found an ordinary transaction. If so, its
     /// caller need not be woken for further ones.
     has_work: Arc<AtomicBool>,
     /// Age of the pool when a transaction last became executable, microseconds.
     last_executable_at_micros: Arc<AtomicU64>,
     /// The number of the next block's fork, according to the epoch records.
-    fork_number: Arc<AtomicU64>,
+    next_fork_number: Arc<AtomicU64>,
     /// Parameters of the next block.
-    params: Arc<RwLock<ChainParams>>,
+    next_block_params: Arc<RwLock<ChainParams>>,
     counters: PoolCounters,
     journal: Option<Journal>,
     created_at: Instant,
@@ -90,18 +92,18 @@ pub struct TxPool {
 impl TxPool {
     /// Creates an empty pool without a journal.
     pub fn new(spec: Arc<ChainSpec>, limits: TxPoolLimits) -> Self {
-        let mut pool = Pool::new(limits, spec.base_fee_floor);
+        let mut pool = Pool::new(limits, spec.initial_base_fee_floor);
         pool.follow_gas_limit(spec.genesis_params().gas_limit);
         Self {
-            params: Arc::new(RwLock::new(spec.genesis_params())),
+            next_block_params: Arc::new(RwLock::new(spec.genesis_params())),
             spec,
             pool: Arc::new(Mutex::new(pool)),
-            decoded: Arc::default(),
+            decode_cache: Arc::default(),
             new_transactions: broadcast::Sender::new(NEW_TRANSACTIONS_CAPACITY),
-            changed: Arc::new(Notify::new()),
+            work_notification: Arc::new(Notify::new()),
             has_work: Arc::default(),
             last_executable_at_micros: Arc::default(),
-            fork_number: Arc::new(AtomicU64::new(Fork::default().0)),
+            next_fork_number: Arc::new(AtomicU64::new(Fork::default().0)),
             counters: PoolCounters::default(),
             journal: None,
             created_at: Instant::now(),
@@ -110,13 +112,13 @@ impl TxPool {
 
     /// Returns an empty pool with the journal at `path`, and the contents of the journal. The
     /// caller [`add`](Self::add)s the transactions again, as [`TxOrigin::Returned`], and passes
-    /// those that are left to [`set_waiting`](Self::set_waiting): the journal keeps them.
+    /// those that are left to [`set_waiting`](Self::set_awaiting_admission): the journal keeps them.
     pub fn open(
         spec: Arc<ChainSpec>,
         limits: TxPoolLimits,
         path: &Path,
         options: JournalOptions,
-    ) -> (Self, Recovered) {
+    ) -> (Self, RecoveredJournal) {
         let mut txpool = Self::new(Arc::clone(&spec), limits);
         let (journal, recovered) = Journal::open(
             path,
@@ -184,7 +186,7 @@ impl TxPool {
     }
 
     fn params(&self) -> ChainParams {
-        *self.params.read()
+        *self.next_block_params.read()
     }
 
     /// Checks the length of an encoded transaction. Call this before verifying its signatures.
@@ -206,7 +208,7 @@ impl TxPool {
             .duration_since(UNIX_EPOCH)
             .map_or(0, |since| since.as_secs());
         let rules_by_time = self.spec.rules_at(unix_seconds);
-        let rules_by_record = Rules::of_fork(Fork(self.fork_number.load(Relaxed)));
+        let rules_by_record = EthereumFork::of_fork(Fork(self.next_fork_number.load(Relaxed)));
         let rules = rules_by_record.map_or(rules_by_time, |rules| rules.max(rules_by_time));
 
         let params = self.params();
@@ -222,7 +224,7 @@ impl TxPool {
 
     /// Returns whether the next block has account rules.
     pub fn has_account_rules(&self) -> bool {
-        self.params.read().account_rules.is_some()
+        self.next_block_params.read().account_rules.is_some()
     }
 
     /// Returns whether a transaction passes the checks of [`Self::add`] that do not depend on other
@@ -266,7 +268,7 @@ impl TxPool {
         if self.params() == params {
             return;
         }
-        *self.params.write() = params;
+        *self.next_block_params.write() = params;
         self.change(|pool| {
             pool.follow_gas_limit(params.gas_limit);
             for tx in pool.by_arrival() {
@@ -279,7 +281,7 @@ impl TxPool {
 
     /// Accepts fee caps down to this floor from now on, if it is lower than the current one.
     pub fn lower_floor(&self, floor: u64) {
-        let mut params = self.params.write();
+        let mut params = self.next_block_params.write();
         params.base_fee_floor = params.base_fee_floor.min(floor);
     }
 
@@ -291,7 +293,7 @@ impl TxPool {
     /// Checks new transactions against the rules of this fork, or of a later one whose time has
     /// come.
     pub fn follow_fork(&self, fork: Fork) {
-        self.fork_number.store(fork.0, Relaxed);
+        self.next_fork_number.store(fork.0, Relaxed);
     }
 
     /// Adds a transaction. `sender` is its sender's account at the head.
@@ -301,12 +303,22 @@ impl TxPool {
     ///
     /// # Errors
     /// The reason why the transaction was refused, with geth's message.
-    pub fn add(&self, tx: Tx, origin: TxOrigin, sender: SenderState) -> Result<Added, TxPoolError> {
+    pub fn add(
+        &self,
+        tx: Tx,
+        origin: TxOrigin,
+        sender: SenderState,
+    ) -> Result<AddTransactionOutcome, TxPoolError> {
         self.admit(tx, origin, sender)
             .inspect_err(|refusal| self.counters.refused(refusal.code()))
     }
 
-    fn admit(&self, tx: Tx, origin: TxOrigin, sender: SenderState) -> Result<Added, TxPoolError> {
+    fn admit(
+        &self,
+        tx: Tx,
+        origin: TxOrigin,
+        sender: SenderState,
+    ) -> Result<AddTransactionOutcome, TxPoolError> {
         if self.contains(&tx.hash()) {
             return Err(TxPoolError::AlreadyKnown);
         }
@@ -354,12 +366,12 @@ impl TxPool {
         let age_micros = u64::try_from(self.created_at.elapsed().as_micros()).unwrap_or(u64::MAX);
         self.last_executable_at_micros.store(age_micros, Relaxed);
         if !self.has_work.load(Relaxed) {
-            self.changed.notify_one();
+            self.work_notification.notify_one();
         }
     }
 
     /// Returns the time since a transaction last became executable.
-    pub fn quiet(&self) -> Duration {
+    pub fn time_since_last_executable(&self) -> Duration {
         let last = Duration::from_micros(self.last_executable_at_micros.load(Relaxed));
         self.created_at.elapsed().saturating_sub(last)
     }
@@ -371,7 +383,7 @@ impl TxPool {
             (change(&mut pool), pool.dropped.take_unreported())
         };
 
-        for Dropped { hash, reason } in dropped {
+        for DroppedTransaction { hash, reason } in dropped {
             tracing::debug!(%hash, code = reason.code(), %reason, "a transaction left the pool without a block");
             self.counters.dropped(reason.code());
         }
@@ -395,7 +407,7 @@ impl TxPool {
 
     /// Sets the recovered transactions that are not in the pool yet, so that the journal keeps
     /// them. The journal drops any other transaction once it has left the pool.
-    pub fn set_waiting(&self, remaining: Vec<Tx>) {
+    pub fn set_awaiting_admission(&self, remaining: Vec<Tx>) {
         if let Some(journal) = &self.journal {
             journal.set_waiting(remaining);
         }
@@ -416,9 +428,9 @@ impl TxPool {
     }
 
     /// Limits the sender of a heavy transaction, whichever node found it heavy: see
-    /// [`Pool::bound_sender_of`].
-    pub fn bound_sender_of(&self, hash: &B256) {
-        self.pool.lock().bound_sender_of(hash);
+    /// [`Pool::limit_heavy_sender`].
+    pub fn limit_heavy_sender(&self, hash: &B256) {
+        self.pool.lock().limit_heavy_sender(hash);
     }
 
     /// Removes a transaction from the pool, and refuses it until its nonce is used or its hash is
@@ -429,7 +441,7 @@ impl TxPool {
             return false;
         };
         tracing::warn!(%hash, sender = %interruption.sender, nonce = interruption.nonce, "{}", TxPoolError::SetAside);
-        self.counters.set_aside.inc();
+        self.counters.dropped_over_block_limits.inc();
         if let Some(journal) = &self.journal {
             journal.push_interrupted(interruption);
         }
@@ -470,14 +482,14 @@ impl TxPool {
     }
 
     /// Returns the arrival number that blocks have reached: see [`Pool::reached`].
-    pub fn reached(&self) -> u64 {
+    pub fn reached_arrival(&self) -> u64 {
         self.pool.lock().reached()
     }
 
     /// Returns transactions of this node's clients that blocks should have included: see
-    /// [`Pool::own_before`].
-    pub fn own_before(&self, arrival: u64, max_count: usize) -> Vec<Tx> {
-        self.pool.lock().own_before(arrival, max_count)
+    /// [`Pool::own_transactions_before`].
+    pub fn own_transactions_before(&self, arrival: u64, max_count: usize) -> Vec<Tx> {
+        self.pool.lock().own_transactions_before(arrival, max_count)
     }
 
     /// Returns whether the transaction is in the pool.
@@ -521,9 +533,9 @@ impl TxPool {
         });
     }
 
-    /// Applies the state of a much later block: see [`Pool::on_jump`].
-    pub fn on_jump(&self, state: &dyn Fn(Address) -> SenderState, base_fee: u64) {
-        self.change(|pool| pool.on_jump(state, base_fee));
+    /// Applies the state of a much later block: see [`Pool::refresh_all_senders`].
+    pub fn refresh_all_senders(&self, state: &dyn Fn(Address) -> SenderState, base_fee: u64) {
+        self.change(|pool| pool.refresh_all_senders(state, base_fee));
     }
 
     /// Returns all transactions, grouped by sender.
@@ -554,7 +566,7 @@ impl TxPool {
     }
 
     /// Returns a part of the pool, with why each transaction waits: see [`Pool::waiting`].
-    pub fn waiting(&self, offset: usize, limit: usize, base_fee: u64) -> WaitingPage {
+    pub fn waiting(&self, offset: usize, limit: usize, base_fee: u64) -> WaitingTransactionsPage {
         self.pool.lock().waiting(offset, limit, base_fee)
     }
 
@@ -583,6 +595,6 @@ impl TxPool {
     /// thus not woken for each transaction. The notification holds one permit, so it serves a
     /// single listener, which must call `work` again after each block.
     pub fn changed(&self) -> Arc<Notify> {
-        Arc::clone(&self.changed)
+        Arc::clone(&self.work_notification)
     }
 }

@@ -2,7 +2,7 @@
 
 use alloy_primitives::U256;
 use axolotl_common::limits::DEFAULT_GAS_LIMIT;
-use axolotl_ledger::{Role, Transaction, TransactionError};
+use axolotl_ledger::{AccountRole, Transaction, TransactionError};
 use axolotl_shares::ClientPath;
 
 use super::journal::JournalFailure;
@@ -12,12 +12,12 @@ use super::journal::JournalFailure;
 pub struct TxPoolLimits {
     /// The total number of transactions. At the limit, a new transaction evicts the cheapest of the
     /// senders' last transactions, if it pays more.
-    pub max_count: usize,
-    /// The total estimated memory, in bytes. It is enforced like `max_count`.
+    pub max_transactions: usize,
+    /// The total estimated memory, in bytes. It is enforced like `max_transactions`.
     pub max_bytes: usize,
-    /// Extra memory, in bytes. Within it, `max_count` and `max_bytes` grow in proportion to a gas
+    /// Extra memory, in bytes. Within it, `max_transactions` and `max_bytes` grow in proportion to a gas
     /// limit above the default.
-    pub growth_bytes: usize,
+    pub max_growth_bytes: usize,
     /// The number of transactions of one sender. More are refused, except those that the sender's
     /// queued transactions wait for.
     pub max_per_sender: usize,
@@ -33,7 +33,7 @@ const CLIENT_PLACES_DIVISOR: usize = 4;
 impl TxPoolLimits {
     /// Returns the pool's memory at the highest gas limit, bytes.
     pub(crate) const fn max_grown_bytes(&self) -> usize {
-        self.max_bytes + self.growth_bytes
+        self.max_bytes + self.max_growth_bytes
     }
 
     /// Returns the bounds at a gas limit.
@@ -44,9 +44,9 @@ impl TxPoolLimits {
         let scale = |bound: usize| (bound as f64 * growth_factor) as usize;
 
         Self {
-            max_count: scale(self.max_count),
+            max_transactions: scale(self.max_transactions),
             max_bytes: scale(self.max_bytes),
-            growth_bytes: 0,
+            max_growth_bytes: 0,
             ..self
         }
     }
@@ -54,16 +54,16 @@ impl TxPoolLimits {
     /// Returns the number of executable transactions beyond which a client's transaction must
     /// outbid the cheapest of them.
     pub(crate) fn client_places(&self) -> usize {
-        (self.max_count / CLIENT_PLACES_DIVISOR).max(1)
+        (self.max_transactions / CLIENT_PLACES_DIVISOR).max(1)
     }
 }
 
 impl Default for TxPoolLimits {
     fn default() -> Self {
         Self {
-            max_count: 16_384,
+            max_transactions: 16_384,
             max_bytes: 24 << 20,
-            growth_bytes: 0,
+            max_growth_bytes: 0,
             max_per_sender: 2_048,
             max_nonce_gap: 2_048,
         }
@@ -91,8 +91,8 @@ pub struct SenderState {
     pub nonce: u64,
     /// Balance, wei.
     pub balance: U256,
-    /// What the account may do; see [`Role::of`].
-    pub role: Role,
+    /// What the account may do; see [`AccountRole::of`].
+    pub role: AccountRole,
 }
 
 impl SenderState {
@@ -200,7 +200,7 @@ impl TxPoolError {
 
     /// Returns whether the same transaction might be accepted at another head, or when the pool has
     /// more room.
-    pub fn may_pass(&self) -> bool {
+    pub fn is_retryable(&self) -> bool {
         match self {
             Self::Invalid(error) => !error.is_final(),
             other => matches!(

@@ -5,7 +5,7 @@
 //!
 //! - `heads` holds each sender's first executable transaction, highest price first. Blocks are
 //!   filled from this index (see [`super::best`]).
-//! - `tails` holds each sender's last transaction, by [`EvictionRank`](super::queue::EvictionRank)
+//! - `senders_by_eviction_order` holds each sender's last transaction, by [`EvictionRank`](super::queue::EvictionRank)
 //!   and then lowest price first. Evictions use this index, so that a sender never loses a nonce in
 //!   the middle of its queue.
 //!
@@ -26,17 +26,19 @@ use axolotl_ledger::Tx;
 use axolotl_shares::ClientPath;
 
 use super::{
-    backlog::Backlog,
-    content::{Added, PoolStats, PoolWork, SenderContent},
-    dropped::{DropReason, DroppedSet},
+    backlog::PoolBacklog,
+    content::{AddTransactionOutcome, PoolStats, PoolWork, SenderContent},
+    dropped::{DropReason, RecentlyDropped},
     heavy_senders::HeavySenders,
-    interrupted::{Interrupted, InterruptedSet, Standing},
+    interrupted::{InterruptedTransaction, InterruptedTransactions, InterruptionStatus},
     limits::{SenderState, TxOrigin, TxPoolError, TxPoolLimits},
-    queue::{HeadKey, PooledTx, SenderQueue, TailKey, estimated_memory, replaces},
+    queue::{
+        PooledTx, SenderEvictionKey, SenderPriorityKey, SenderQueue, estimated_memory, replaces,
+    },
     recent::RecentHashes,
-    reserve::Reserve,
-    throughput::Throughput,
-    waiting::{self, WaitingPage},
+    reserve::ClientReserve,
+    throughput::ThroughputEstimator,
+    waiting::{self, WaitingTransactionsPage},
 };
 
 /// The most senders that can be marked to have their account read again with the next block.
@@ -55,36 +57,36 @@ pub struct Pool {
     configured_limits: TxPoolLimits,
     /// The bounds at the highest gas limit so far: a lower one must not evict accepted
     /// transactions.
-    limits: TxPoolLimits,
+    effective_limits: TxPoolLimits,
     /// How many executable transactions the pool may hold before clients must outbid them, at the
     /// current gas limit.
-    client_places: usize,
-    throughput: Throughput,
-    reserve: Reserve,
+    client_tx_capacity: usize,
+    throughput: ThroughputEstimator,
+    client_reserve: ClientReserve,
     heavy_senders: HeavySenders,
     /// Base fee that the indexes are ordered by.
     index_base_fee: u64,
     /// Counts how often the indexes were rebuilt.
     index_generation: u64,
     /// The arrival number of the newest transaction. Each added transaction gets the next number.
-    newest_arrival: u64,
+    newest_arrival_number: u64,
     /// See [`Pool::reached`].
-    reached_arrival: u64,
+    arrival_reached_by_blocks: u64,
     memory_bytes: usize,
     executable_count: usize,
     by_hash: HashMap<B256, (Address, u64)>,
     senders: BTreeMap<Address, SenderQueue>,
-    heads: BTreeSet<HeadKey>,
-    tails: BTreeSet<TailKey>,
-    /// The [`SenderQueue::indexed_gap`] of each sender that has one.
-    gaps: BTreeSet<(u64, Address)>,
+    senders_by_best_tx: BTreeSet<SenderPriorityKey>,
+    senders_by_eviction_order: BTreeSet<SenderEvictionKey>,
+    /// The [`SenderQueue::indexed_nonce_gap`] of each sender that has one.
+    senders_by_nonce_gap: BTreeSet<(u64, Address)>,
     recently_mined: RecentHashes,
-    pub(super) dropped: DroppedSet,
-    interrupted: InterruptedSet,
+    pub(super) dropped: RecentlyDropped,
+    interrupted: InterruptedTransactions,
     /// The senders whose accounts are read again with the next block.
     senders_to_recheck: BTreeSet<Address>,
-    last_sweep: bounds::ExpirySweep,
-    backlog: Backlog,
+    last_expiry_sweep: bounds::ExpirySweep,
+    backlog: PoolBacklog,
     /// See [`Pool::excuse_empty_blocks`].
     empty_blocks_excused_until: Option<Duration>,
 }
@@ -94,28 +96,28 @@ impl Pool {
     pub fn new(limits: TxPoolLimits, base_fee: u64) -> Self {
         Self {
             configured_limits: limits,
-            limits,
-            client_places: limits.client_places(),
-            throughput: Throughput::default(),
-            reserve: Reserve::default(),
+            effective_limits: limits,
+            client_tx_capacity: limits.client_places(),
+            throughput: ThroughputEstimator::default(),
+            client_reserve: ClientReserve::default(),
             heavy_senders: HeavySenders::default(),
             index_base_fee: base_fee,
             index_generation: 0,
-            newest_arrival: 0,
-            reached_arrival: 0,
+            newest_arrival_number: 0,
+            arrival_reached_by_blocks: 0,
             memory_bytes: 0,
             executable_count: 0,
             by_hash: HashMap::new(),
             senders: BTreeMap::new(),
-            heads: BTreeSet::new(),
-            tails: BTreeSet::new(),
-            gaps: BTreeSet::new(),
+            senders_by_best_tx: BTreeSet::new(),
+            senders_by_eviction_order: BTreeSet::new(),
+            senders_by_nonce_gap: BTreeSet::new(),
             recently_mined: RecentHashes::default(),
-            dropped: DroppedSet::default(),
-            interrupted: InterruptedSet::default(),
+            dropped: RecentlyDropped::default(),
+            interrupted: InterruptedTransactions::default(),
             senders_to_recheck: BTreeSet::new(),
-            last_sweep: bounds::ExpirySweep::default(),
-            backlog: Backlog::default(),
+            last_expiry_sweep: bounds::ExpirySweep::default(),
+            backlog: PoolBacklog::default(),
             empty_blocks_excused_until: None,
         }
     }
@@ -157,12 +159,12 @@ impl Pool {
     /// arrived in this pool earlier. A transaction with a lower number that pays as much has
     /// therefore been passed over.
     pub fn reached(&self) -> u64 {
-        self.reached_arrival
+        self.arrival_reached_by_blocks
     }
 
     /// Returns the number of the newest arrival.
     pub(super) fn newest_arrival(&self) -> u64 {
-        self.newest_arrival
+        self.newest_arrival_number
     }
 
     /// Returns a pooled transaction if its arrival number is at most `arrival`.
@@ -175,8 +177,8 @@ impl Pool {
 
     /// Returns up to `max_count` executable transactions of this node's clients whose arrival
     /// number is below `arrival`. The transactions of each sender are in nonce order.
-    pub fn own_before(&self, arrival: u64, max_count: usize) -> Vec<Tx> {
-        self.heads
+    pub fn own_transactions_before(&self, arrival: u64, max_count: usize) -> Vec<Tx> {
+        self.senders_by_best_tx
             .iter()
             .filter(|head| head.arrival_number < arrival)
             .filter_map(|head| self.senders.get(&head.sender))
@@ -185,7 +187,7 @@ impl Pool {
                     .txs
                     .range(queue.account.nonce..queue.first_missing_nonce)
             })
-            .filter(|(_, pooled)| pooled.is_own && pooled.arrival_number < arrival)
+            .filter(|(_, pooled)| pooled.is_from_own_client && pooled.arrival_number < arrival)
             .map(|(_, pooled)| pooled.tx.clone())
             .take(max_count)
             .collect()
@@ -199,7 +201,7 @@ impl Pool {
         };
         let queue = self.senders.get_mut(&sender);
         if let Some(pooled) = queue.and_then(|queue| queue.txs.get_mut(&nonce)) {
-            pooled.is_own = true;
+            pooled.is_from_own_client = true;
         }
         self.reindex(&sender);
         true
@@ -213,17 +215,20 @@ impl Pool {
 
     /// Returns whether this nonce would make some sender's queued transactions executable.
     pub(crate) fn has_gap_at(&self, nonce: u64) -> bool {
-        let next = self.gaps.range((nonce, Address::ZERO)..).next();
+        let next = self
+            .senders_by_nonce_gap
+            .range((nonce, Address::ZERO)..)
+            .next();
         next.is_some_and(|(gap, _)| *gap == nonce)
     }
 
     /// Returns the size of the pool.
     pub fn stats(&self) -> PoolStats {
         PoolStats {
-            count: self.len(),
-            executable: self.executable_count,
-            bytes: self.memory_bytes,
-            senders: self.senders.len(),
+            transaction_count: self.len(),
+            executable_count: self.executable_count,
+            memory_bytes: self.memory_bytes,
+            sender_count: self.senders.len(),
         }
     }
 
@@ -254,7 +259,12 @@ impl Pool {
 
     /// Returns `limit` transactions from `offset` on, by sender and nonce, with why each waits for
     /// a block with this base fee.
-    pub fn waiting(&self, mut offset: usize, limit: usize, base_fee: u64) -> WaitingPage {
+    pub fn waiting(
+        &self,
+        mut offset: usize,
+        limit: usize,
+        base_fee: u64,
+    ) -> WaitingTransactionsPage {
         let mut transactions = Vec::new();
         for queue in self.senders.values() {
             if transactions.len() == limit {
@@ -267,8 +277,8 @@ impl Pool {
             }
             offset = offset.saturating_sub(queue.txs.len());
         }
-        WaitingPage {
-            total: self.len(),
+        WaitingTransactionsPage {
+            total_in_pool: self.len(),
             transactions,
         }
     }
@@ -283,7 +293,7 @@ impl Pool {
         tx: Tx,
         origin: TxOrigin,
         state: SenderState,
-    ) -> Result<Added, TxPoolError> {
+    ) -> Result<AddTransactionOutcome, TxPoolError> {
         let sender = tx.sender();
         let nonce = tx.nonce();
         let hash = tx.hash();
@@ -320,7 +330,7 @@ impl Pool {
         if self.interrupted.is_set_aside(&hash) {
             return Err(TxPoolError::SetAside);
         }
-        let gap = self.limits.max_nonce_gap;
+        let gap = self.effective_limits.max_nonce_gap;
         if nonce - next > gap {
             return Err(TxPoolError::NonceTooHigh { next, nonce, gap });
         }
@@ -338,12 +348,12 @@ impl Pool {
 
         // Insert the transaction first, and undo the insertion if no room can be made for it.
         let replaced = self.take(&sender, nonce, false);
-        self.newest_arrival += 1;
+        self.newest_arrival_number += 1;
         let pooled = PooledTx {
             tx: tx.clone(),
-            arrival_number: self.newest_arrival,
-            is_own: origin != TxOrigin::Peer,
-            empty_blocks_seen: 0,
+            arrival_number: self.newest_arrival_number,
+            is_from_own_client: origin != TxOrigin::Peer,
+            skipped_by_empty_blocks: 0,
         };
         self.put(pooled, state);
         let evicted = match self.make_room(&tx, origin) {
@@ -358,7 +368,7 @@ impl Pool {
         };
 
         if let Some(client) = reserved_for {
-            self.reserve.take(client, hash);
+            self.client_reserve.take(client, hash);
         }
         if may_be_next {
             self.recheck_after_next_block(sender);
@@ -386,8 +396,8 @@ impl Pool {
             promoted.extend(newly_executable.map(|(_, pooled)| pooled.tx.clone()));
         }
 
-        Ok(Added {
-            executable: nonce < first_missing,
+        Ok(AddTransactionOutcome {
+            is_executable: nonce < first_missing,
             replaced: replaced.map(|pooled| pooled.tx),
             promoted,
             evicted,
@@ -430,11 +440,11 @@ impl Pool {
         let balance = state.balance;
         let cost = tx.max_cost();
         let replaced_cost = old.map_or(U256::ZERO, |old| old.tx.max_cost());
-        let mut cost_of_others = queue.total_cost.saturating_sub(replaced_cost);
+        let mut cost_of_others = queue.total_max_cost_wei.saturating_sub(replaced_cost);
         if cost_of_others.saturating_add(cost) > balance && !is_behind_gap {
             // Leave out the queued transactions. If closing a gap has overdrawn the account, leave
             // out all later ones, because they must not block a fee bump.
-            let is_overdrawn = queue.total_cost > balance;
+            let is_overdrawn = queue.total_max_cost_wei > balance;
             let first_ignored_nonce = if is_overdrawn {
                 tx.nonce().saturating_add(1)
             } else {
@@ -465,7 +475,7 @@ impl Pool {
         } else {
             (queue.first_missing_nonce - state.nonce) as usize
         };
-        if count >= self.limits.max_per_sender {
+        if count >= self.effective_limits.max_per_sender {
             return Err(TxPoolError::SenderLimit(count));
         }
 
@@ -488,7 +498,9 @@ impl Pool {
             first_missing_nonce: state.nonce,
             ..SenderQueue::default()
         });
-        queue.total_cost = queue.total_cost.saturating_add(pooled.tx.max_cost());
+        queue.total_max_cost_wei = queue
+            .total_max_cost_wei
+            .saturating_add(pooled.tx.max_cost());
         queue.txs.insert(nonce, pooled);
         self.reindex(&sender);
     }
@@ -505,7 +517,9 @@ impl Pool {
             self.executable_count -= (old_first_missing - queue.first_missing_nonce) as usize;
         }
 
-        queue.total_cost = queue.total_cost.saturating_sub(pooled.tx.max_cost());
+        queue.total_max_cost_wei = queue
+            .total_max_cost_wei
+            .saturating_sub(pooled.tx.max_cost());
         self.memory_bytes -= estimated_memory(&pooled.tx);
         self.by_hash.remove(&pooled.tx.hash());
 
@@ -540,33 +554,34 @@ impl Pool {
         self.executable_count += (queue.first_missing_nonce - old_first_missing) as usize;
 
         let head = queue.head_key(*sender, self.index_base_fee);
-        if queue.indexed_head != head {
-            if let Some(old_head) = queue.indexed_head {
-                self.heads.remove(&old_head);
+        if queue.indexed_priority_key != head {
+            if let Some(old_head) = queue.indexed_priority_key {
+                self.senders_by_best_tx.remove(&old_head);
             }
-            self.heads.extend(head);
-            queue.indexed_head = head;
+            self.senders_by_best_tx.extend(head);
+            queue.indexed_priority_key = head;
         }
 
         let tail = queue.tail_key(*sender, self.index_base_fee);
-        if queue.indexed_tail != tail {
-            if let Some(old_tail) = queue.indexed_tail {
-                self.tails.remove(&old_tail);
+        if queue.indexed_eviction_key != tail {
+            if let Some(old_tail) = queue.indexed_eviction_key {
+                self.senders_by_eviction_order.remove(&old_tail);
             }
-            self.tails.extend(tail);
-            queue.indexed_tail = tail;
+            self.senders_by_eviction_order.extend(tail);
+            queue.indexed_eviction_key = tail;
         }
 
         let lacks_single_nonce = queue
             .txs
             .contains_key(&queue.first_missing_nonce.saturating_add(1));
         let gap = lacks_single_nonce.then_some(queue.first_missing_nonce);
-        if queue.indexed_gap != gap {
-            if let Some(old_gap) = queue.indexed_gap {
-                self.gaps.remove(&(old_gap, *sender));
+        if queue.indexed_nonce_gap != gap {
+            if let Some(old_gap) = queue.indexed_nonce_gap {
+                self.senders_by_nonce_gap.remove(&(old_gap, *sender));
             }
-            self.gaps.extend(gap.map(|nonce| (nonce, *sender)));
-            queue.indexed_gap = gap;
+            self.senders_by_nonce_gap
+                .extend(gap.map(|nonce| (nonce, *sender)));
+            queue.indexed_nonce_gap = gap;
         }
 
         if queue.txs.is_empty() {
@@ -627,8 +642,8 @@ impl Pool {
             .filter_map(|tx| self.pooled(&tx.hash()))
             .map(|pooled| pooled.arrival_number)
             .min();
-        self.reached_arrival = self
-            .reached_arrival
+        self.arrival_reached_by_blocks = self
+            .arrival_reached_by_blocks
             .max(earliest_arrival.unwrap_or_default());
 
         let mut senders_to_refresh = std::mem::take(&mut self.senders_to_recheck);
@@ -642,8 +657,11 @@ impl Pool {
 
         // An empty block should have included the best transactions that can pay the base fee.
         // Read their accounts again too, in case the pool's state of them is stale.
-        let stuck_heads: Vec<HeadKey> = if txs.is_empty() {
-            let payable = self.heads.iter().take_while(|head| head.price.0 >= 0);
+        let stuck_heads: Vec<SenderPriorityKey> = if txs.is_empty() {
+            let payable = self
+                .senders_by_best_tx
+                .iter()
+                .take_while(|head| head.price.0 >= 0);
             payable
                 .take(HEADS_CHECKED_AFTER_EMPTY_BLOCK)
                 .copied()
@@ -666,8 +684,9 @@ impl Pool {
             };
             let nonce = queue.account.nonce;
             let should_give_up = queue.txs.get_mut(&nonce).is_some_and(|pooled| {
-                pooled.empty_blocks_seen += u32::from(self.empty_blocks_excused_until.is_none());
-                pooled.empty_blocks_seen > MAX_EMPTY_BLOCKS
+                pooled.skipped_by_empty_blocks +=
+                    u32::from(self.empty_blocks_excused_until.is_none());
+                pooled.skipped_by_empty_blocks > MAX_EMPTY_BLOCKS
             });
             if should_give_up && let Some(pooled) = self.take(&head.sender, nonce, true) {
                 self.dropped.insert(pooled.tx.hash(), DropReason::GivenUp);
@@ -683,7 +702,7 @@ impl Pool {
         let heads = self.heads_after(None, usize::MAX).map(|(_, pooled)| pooled);
         self.backlog = self
             .backlog
-            .after(txs, heads, self.newest_arrival, base_fee);
+            .after(txs, heads, self.newest_arrival_number, base_fee);
     }
 
     /// Returns the tip that a new transaction must exceed to be admitted and to pass the backlog;
@@ -699,7 +718,7 @@ impl Pool {
 
     /// Reads every sender's account again. Call this when any account may have changed: after a
     /// jump over many blocks, or after a change of roles.
-    pub fn on_jump(&mut self, state: &dyn Fn(Address) -> SenderState, base_fee: u64) {
+    pub fn refresh_all_senders(&mut self, state: &dyn Fn(Address) -> SenderState, base_fee: u64) {
         let senders: Vec<Address> = self.senders.keys().copied().collect();
         for sender in senders {
             self.refresh(&sender, state(sender));
@@ -711,14 +730,14 @@ impl Pool {
     }
 
     /// Marks a pooled transaction as heavy. Returns `None` if it is not in the pool.
-    pub fn mark_heavy(&mut self, hash: &B256) -> Option<Interrupted> {
-        self.bound_sender_of(hash);
-        self.record_interruption(hash, Standing::Heavy)
+    pub fn mark_heavy(&mut self, hash: &B256) -> Option<InterruptedTransaction> {
+        self.limit_heavy_sender(hash);
+        self.record_interruption(hash, InterruptionStatus::Heavy)
     }
 
     /// Applies the limit for senders of heavy transactions to the sender of this pooled
     /// transaction.
-    pub fn bound_sender_of(&mut self, hash: &B256) {
+    pub fn limit_heavy_sender(&mut self, hash: &B256) {
         if let Some(&(sender, nonce)) = self.by_hash.get(hash) {
             self.heavy_senders.insert(sender, nonce);
         }
@@ -747,7 +766,7 @@ impl Pool {
         self.interrupted
             .iter()
             .rev()
-            .filter(|interruption| interruption.standing == Standing::SetAside)
+            .filter(|interruption| interruption.status == InterruptionStatus::SetAside)
             .map(|interruption| interruption.hash)
             .take(max_count)
             .collect()
@@ -755,28 +774,32 @@ impl Pool {
 
     /// Removes a transaction from the pool and refuses it from then on. The sender's later
     /// transactions become queued. Returns `None` if the transaction is not in the pool.
-    pub fn set_aside(&mut self, hash: &B256) -> Option<Interrupted> {
-        let interruption = self.record_interruption(hash, Standing::SetAside)?;
+    pub fn set_aside(&mut self, hash: &B256) -> Option<InterruptedTransaction> {
+        let interruption = self.record_interruption(hash, InterruptionStatus::SetAside)?;
         self.take(&interruption.sender, interruption.nonce, true);
         self.dropped.insert(*hash, DropReason::SetAside);
         Some(interruption)
     }
 
     /// Records that a pooled transaction was interrupted. Returns `None` if it is not in the pool.
-    fn record_interruption(&mut self, hash: &B256, standing: Standing) -> Option<Interrupted> {
+    fn record_interruption(
+        &mut self,
+        hash: &B256,
+        standing: InterruptionStatus,
+    ) -> Option<InterruptedTransaction> {
         let (sender, nonce) = *self.by_hash.get(hash)?;
-        let interruption = Interrupted {
+        let interruption = InterruptedTransaction {
             hash: *hash,
             sender,
             nonce,
-            standing,
+            status: standing,
         };
         self.interrupted.insert(interruption);
         Some(interruption)
     }
 
     /// Restores an interruption of an earlier run; its transaction may arrive later.
-    pub fn restore_interrupted(&mut self, interruption: Interrupted) {
+    pub fn restore_interrupted(&mut self, interruption: InterruptedTransaction) {
         self.interrupted.insert(interruption);
     }
 
@@ -791,7 +814,7 @@ impl Pool {
     }
 
     /// Returns the recorded interruptions, oldest first.
-    pub fn interrupted(&self) -> Vec<Interrupted> {
+    pub fn interrupted(&self) -> Vec<InterruptedTransaction> {
         self.interrupted.iter().collect()
     }
 
@@ -844,12 +867,12 @@ impl Pool {
     /// transaction.
     pub(super) fn heads_after(
         &self,
-        after: Option<HeadKey>,
+        after: Option<SenderPriorityKey>,
         count: usize,
-    ) -> impl Iterator<Item = (HeadKey, &PooledTx)> {
+    ) -> impl Iterator<Item = (SenderPriorityKey, &PooledTx)> {
         use std::ops::Bound::{Excluded, Unbounded};
         let from = after.map_or(Unbounded, Excluded);
-        self.heads
+        self.senders_by_best_tx
             .range((from, Unbounded))
             .take(count)
             .filter_map(|key| {

@@ -56,7 +56,7 @@ fn drop_reason(state: &SenderState, tx: &Tx) -> Option<DropReason> {
 
 /// Orders senders by their first executable transaction. The best sender sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct HeadKey {
+pub(super) struct SenderPriorityKey {
     pub(super) price: Reverse<i128>,
     pub(super) arrival_number: u64,
     pub(super) sender: Address,
@@ -87,7 +87,7 @@ impl EvictionRank {
 
 /// Orders senders by their last transaction. The next one to evict sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct TailKey {
+pub(super) struct SenderEvictionKey {
     pub(super) rank: EvictionRank,
     pub(super) price: i128,
     pub(super) arrival_number: Reverse<u64>,
@@ -101,9 +101,9 @@ pub(super) struct PooledTx {
     /// Order of arrival.
     pub(super) arrival_number: u64,
     /// Whether a client of this node sent it.
-    pub(super) is_own: bool,
+    pub(super) is_from_own_client: bool,
     /// How many empty blocks have passed over the transaction.
-    pub(super) empty_blocks_seen: u32,
+    pub(super) skipped_by_empty_blocks: u32,
 }
 
 /// The pooled transactions of one sender.
@@ -113,36 +113,43 @@ pub(super) struct SenderQueue {
     /// The transactions by nonce.
     pub(super) txs: BTreeMap<u64, PooledTx>,
     /// The sum of the transactions' maximum costs, in wei.
-    pub(super) total_cost: U256,
+    pub(super) total_max_cost_wei: U256,
     /// The first nonce, counting from the account's, that has no transaction. Transactions below it
     /// are executable, and those above it are queued.
     pub(super) first_missing_nonce: u64,
     /// The sender's entry in the pool's index of heads.
-    pub(super) indexed_head: Option<HeadKey>,
+    pub(super) indexed_priority_key: Option<SenderPriorityKey>,
     /// The sender's entry in the pool's index of tails.
-    pub(super) indexed_tail: Option<TailKey>,
+    pub(super) indexed_eviction_key: Option<SenderEvictionKey>,
     /// The single missing nonce that would make queued transactions executable.
-    pub(super) indexed_gap: Option<u64>,
+    pub(super) indexed_nonce_gap: Option<u64>,
 }
 
 impl SenderQueue {
     /// Returns the sender's key in the index of heads, if it has an executable transaction.
-    pub(super) fn head_key(&self, sender: Address, base_fee: u64) -> Option<HeadKey> {
-        self.txs.get(&self.account.nonce).map(|pooled| HeadKey {
-            price: Reverse(price(&pooled.tx, base_fee)),
-            arrival_number: pooled.arrival_number,
-            sender,
-        })
+    pub(super) fn head_key(&self, sender: Address, base_fee: u64) -> Option<SenderPriorityKey> {
+        self.txs
+            .get(&self.account.nonce)
+            .map(|pooled| SenderPriorityKey {
+                price: Reverse(price(&pooled.tx, base_fee)),
+                arrival_number: pooled.arrival_number,
+                sender,
+            })
     }
 
     /// Returns the sender's key in the index of tails, if it has any transaction.
-    pub(super) fn tail_key(&self, sender: Address, base_fee: u64) -> Option<TailKey> {
-        self.txs.last_key_value().map(|(nonce, pooled)| TailKey {
-            rank: EvictionRank::of(*nonce < self.first_missing_nonce, pooled.is_own),
-            price: price(&pooled.tx, base_fee),
-            arrival_number: Reverse(pooled.arrival_number),
-            sender,
-        })
+    pub(super) fn tail_key(&self, sender: Address, base_fee: u64) -> Option<SenderEvictionKey> {
+        self.txs
+            .last_key_value()
+            .map(|(nonce, pooled)| SenderEvictionKey {
+                rank: EvictionRank::of(
+                    *nonce < self.first_missing_nonce,
+                    pooled.is_from_own_client,
+                ),
+                price: price(&pooled.tx, base_fee),
+                arrival_number: Reverse(pooled.arrival_number),
+                sender,
+            })
     }
 
     /// Applies the account's new state, and returns the transactions that this removes. Each comes
@@ -167,7 +174,8 @@ impl SenderQueue {
         let mut removed = Vec::with_capacity(leaving.len());
         for (nonce, reason) in leaving {
             if let Some(pooled) = self.txs.remove(&nonce) {
-                self.total_cost = self.total_cost.saturating_sub(pooled.tx.max_cost());
+                self.total_max_cost_wei =
+                    self.total_max_cost_wei.saturating_sub(pooled.tx.max_cost());
                 removed.push((pooled, reason));
             }
         }

@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 
 use alloy_primitives::B256;
-use axolotl_shares::{ClientPath, Tally};
+use axolotl_shares::{ClientPath, ClientUsageTally};
 
 /// A client holds less than the free places divided by this number: by default up to 410 of 2,048.
 const CLIENT_SHARE_DIVISOR: usize = 4;
@@ -26,37 +26,37 @@ const HOLDER_HOPS: usize = 2;
 
 /// The transactions that have a reserved place, by client.
 #[derive(Debug, Default)]
-pub(crate) struct Reserve {
+pub(crate) struct ClientReserve {
     hashes_by_client: BTreeMap<ClientPath, Vec<B256>>,
-    tally: Tally,
-    taken_places: usize,
+    usage_by_client: ClientUsageTally,
+    reserved_tx_count: usize,
 }
 
-impl Reserve {
+impl ClientReserve {
     /// Returns whether a client may take another place in a reserve of size `places`.
     pub(crate) fn has_place(&self, places: usize, client: ClientPath, is_behind_gap: bool) -> bool {
-        let free = places.saturating_sub(self.taken_places);
-        if self.tally.held_through(client.prefix(1)) >= PROXY_FACTOR * free {
+        let free = places.saturating_sub(self.reserved_tx_count);
+        if self.usage_by_client.held_through(client.prefix(1)) >= PROXY_FACTOR * free {
             return false;
         }
 
         let client = below_connection(client);
         let holder = client.prefix(HOLDER_HOPS);
-        let held = self.tally.held_through(holder);
+        let held = self.usage_by_client.held_through(holder);
         if is_behind_gap && held >= MAX_UNORDERED_PLACES {
             return false;
         }
 
         // The share is reached when `CLIENT_SHARE_DIVISOR` times as many places remain free.
         let share = (free + held).div_ceil(CLIENT_SHARE_DIVISOR + 1);
-        self.tally.room_for(client, holder, share) > 0
+        self.usage_by_client.room_for(client, holder, share) > 0
     }
 
     pub(crate) fn take(&mut self, client: ClientPath, hash: B256) {
         let client = below_connection(client);
         self.hashes_by_client.entry(client).or_default().push(hash);
-        self.tally.add(client, 1);
-        self.taken_places += 1;
+        self.usage_by_client.add(client, 1);
+        self.reserved_tx_count += 1;
     }
 
     /// Frees the places of transactions that have left the pool.
@@ -64,10 +64,10 @@ impl Reserve {
         self.hashes_by_client.retain(|client, hashes| {
             let before = hashes.len();
             hashes.retain(&is_pooled);
-            self.tally.remove(*client, before - hashes.len());
+            self.usage_by_client.remove(*client, before - hashes.len());
             !hashes.is_empty()
         });
-        self.taken_places = self.hashes_by_client.values().map(Vec::len).sum();
+        self.reserved_tx_count = self.hashes_by_client.values().map(Vec::len).sum();
     }
 }
 

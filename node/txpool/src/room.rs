@@ -22,9 +22,9 @@ const MIN_RESERVE_SHARE: usize = 128;
 
 /// How full the pool is, from the clients' point of view.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Room {
+pub(super) struct PoolOccupancy {
     /// The number of executable transactions up to which clients need not outbid others.
-    pub(super) places: usize,
+    pub(super) client_tx_capacity: usize,
     /// The number of executable transactions at which each sender becomes limited to its share.
     pub(super) fair_share_threshold: usize,
     /// Executable transactions in the pool.
@@ -39,10 +39,10 @@ pub(super) struct Room {
     pub(super) base_fee: u64,
 }
 
-impl Room {
+impl PoolOccupancy {
     /// Returns whether there is room, whatever a transaction offers.
     pub(super) fn is_open(&self) -> bool {
-        self.executable_count < self.places
+        self.executable_count < self.client_tx_capacity
     }
 
     /// Returns whether a transaction offers more than the cheapest.
@@ -53,14 +53,17 @@ impl Room {
 
     /// Returns each sender's share of the places. One share stays free for the next sender.
     fn share(&self) -> usize {
-        self.places / (self.sender_count + 1)
+        self.client_tx_capacity / (self.sender_count + 1)
     }
 
     /// Returns whether a sender with `count` transactions in the pool may use the reserve. A
     /// flooding sender may not, because it would leave nothing for other senders at the same IP
     /// address.
     pub(super) fn may_use_reserve(&self, count: usize) -> bool {
-        count < self.share().max(MIN_RESERVE_SHARE.min(self.places / 2))
+        count
+            < self
+                .share()
+                .max(MIN_RESERVE_SHARE.min(self.client_tx_capacity / 2))
     }
 
     /// Checks whether a transaction with a new nonce is accepted from a sender that has `count`
@@ -75,7 +78,7 @@ impl Room {
         count: usize,
         is_behind_gap: bool,
     ) -> Result<(), TxPoolError> {
-        if is_behind_gap && self.queued_count >= self.places {
+        if is_behind_gap && self.queued_count >= self.client_tx_capacity {
             return Err(TxPoolError::Full);
         }
         if self.executable_count < self.fair_share_threshold {

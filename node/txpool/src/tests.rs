@@ -4,7 +4,7 @@ use std::{
 };
 
 use alloy_primitives::{Address, U256};
-use axolotl_ledger::{Role, SkipReason, Tx, TxSource};
+use axolotl_ledger::{AccountRole, SenderSkipReason, Tx, TxSource};
 
 use super::*;
 use crate::test_chain::{Call, GWEI, signer, spec};
@@ -31,9 +31,9 @@ pub(super) fn tx(from: u8, nonce: u64, fee_cap: u128, tip: u128) -> Tx {
 
 pub(super) fn limits(max_count: usize) -> TxPoolLimits {
     TxPoolLimits {
-        max_count,
+        max_transactions: max_count,
         max_bytes: 1 << 20,
-        growth_bytes: 0,
+        max_growth_bytes: 0,
         max_per_sender: 8,
         max_nonce_gap: 10,
     }
@@ -43,7 +43,7 @@ pub(super) fn txpool(limits: TxPoolLimits) -> TxPool {
     TxPool::new(spec(1_000).0, limits)
 }
 
-fn add(pool: &TxPool, tx: &Tx) -> Result<Added, TxPoolError> {
+fn add(pool: &TxPool, tx: &Tx) -> Result<AddTransactionOutcome, TxPoolError> {
     pool.add(Arc::clone(tx), TxOrigin::Peer, rich(0))
 }
 
@@ -156,7 +156,7 @@ fn a_replacement_must_raise_fee_cap_and_tip_by_ten_percent() {
         let new = tx(0, 0, fee_cap * GWEI, tip * GWEI);
         match add(&pool, &new) {
             Ok(added) => {
-                assert!(taken && added.executable, "{fee_cap} {tip}");
+                assert!(taken && added.is_executable, "{fee_cap} {tip}");
                 assert_eq!(added.replaced, Some(old));
                 assert_eq!(added.promoted, [new]);
             }
@@ -165,15 +165,15 @@ fn a_replacement_must_raise_fee_cap_and_tip_by_ten_percent() {
                 assert!(pool.contains(&old.hash()));
             }
         }
-        assert_eq!((pool.len(), pool.stats().executable), (2, 2));
+        assert_eq!((pool.len(), pool.stats().executable_count), (2, 2));
     }
 }
 
 #[test]
-fn a_gap_that_a_block_closed_during_admission_is_no_gap() {
+fn a_queued_transaction_becomes_executable_if_a_block_closed_its_nonce_gap_on_admission() {
     let (pool, sender) = (txpool(limits(100)), signer(0).address());
     let mut new = pool.subscribe_new();
-    assert!(!add(&pool, &tx(0, 1, 9 * GWEI, GWEI)).unwrap().executable);
+    assert!(!add(&pool, &tx(0, 1, 9 * GWEI, GWEI)).unwrap().is_executable);
     pool.advance(&sender, rich(0));
     assert_eq!(pool.pending_nonce(&sender), None);
     pool.advance(&sender, rich(1));
@@ -186,12 +186,12 @@ fn a_gap_that_a_block_closed_during_admission_is_no_gap() {
 }
 
 #[test]
-fn a_gap_is_no_work_until_it_is_filled() {
+fn transactions_behind_a_nonce_gap_are_not_executable_until_it_is_filled() {
     let pool = txpool(limits(100));
     let mut new = pool.subscribe_new();
     for nonce in [2, 1, 4] {
         let added = add(&pool, &tx(0, nonce, 9 * GWEI, GWEI)).unwrap();
-        assert!(!added.executable && added.promoted.is_empty());
+        assert!(!added.is_executable && added.promoted.is_empty());
     }
     assert_eq!(pool.work(BASE_FEE), PoolWork::None);
     assert_eq!(pool.pending_nonce(&signer(0).address()), None);
@@ -249,7 +249,7 @@ fn a_full_pool_evicts_the_cheapest_last_transaction_of_a_sender() {
 }
 
 #[test]
-fn clients_leave_room_for_what_other_nodes_accept() {
+fn client_transactions_are_limited_so_that_those_from_peers_still_fit() {
     // Eight places for clients.
     let pool = txpool(limits(32));
     let client = |from, nonce, tip: u128| {
@@ -288,7 +288,7 @@ fn clients_leave_room_for_what_other_nodes_accept() {
 }
 
 #[test]
-fn a_pool_without_room_admits_what_closes_a_gap() {
+fn a_full_pool_admits_a_transaction_that_closes_a_nonce_gap() {
     let pool = txpool(limits(32));
     let cheap = |from, nonce| tx(from, nonce, 9 * GWEI, GWEI);
     for from in 0..8 {
@@ -327,11 +327,11 @@ fn a_large_transaction_that_does_not_fit_evicts_nothing() {
     assert_eq!((pool.content(), pool.stats()), before);
     let added = add(&pool, &large(7 * GWEI)).unwrap();
     assert!(added.evicted.len() > 2, "{:?}", added.evicted.len());
-    assert!(pool.stats().bytes <= 10_000);
+    assert!(pool.stats().memory_bytes <= 10_000);
 }
 
 #[test]
-fn a_block_takes_its_transactions_out() {
+fn transactions_included_in_a_block_leave_the_pool() {
     let pool = txpool(limits(100));
     let own: Vec<Tx> = (0..4).map(|nonce| tx(0, nonce, 9 * GWEI, GWEI)).collect();
     own.iter().for_each(|tx| drop(add(&pool, tx).unwrap()));
@@ -359,13 +359,13 @@ fn a_block_takes_its_transactions_out() {
 }
 
 #[test]
-fn an_account_that_was_read_before_a_block_is_read_again() {
+fn a_transaction_queued_by_a_stale_account_nonce_becomes_executable_at_the_next_block() {
     let pool = txpool(limits(100));
     let own = [0, 1].map(|nonce| tx(0, nonce, 9 * GWEI, GWEI));
     add(&pool, &own[0]).unwrap();
     pool.on_block(&own[..1], &|_| rich(1), BASE_FEE);
     // With the nonce before that block, this one seems to be behind a gap.
-    assert!(!add(&pool, &own[1]).unwrap().executable);
+    assert!(!add(&pool, &own[1]).unwrap().is_executable);
     pool.on_block(&[], &|_| rich(1), BASE_FEE);
     assert_eq!(pool.work(BASE_FEE), PoolWork::Ordinary);
 }
@@ -402,7 +402,7 @@ fn a_block_is_filled_by_price_and_nonce() {
 
     let mut best = pool.best(BASE_FEE);
     let first = best.next().unwrap();
-    best.skip_sender(&first, &SkipReason::Bytes);
+    best.skip_sender(&first, &SenderSkipReason::Bytes);
     assert!(drain(best).iter().all(|tx| tx.sender() != first.sender()));
 }
 
@@ -423,7 +423,7 @@ fn filling_a_block_looks_at_few_senders() {
 }
 
 #[test]
-fn a_listener_that_has_work_is_not_woken_again() {
+fn a_new_transaction_wakes_the_listener_only_if_the_pool_had_nothing_executable() {
     let pool = txpool(limits(100));
     let changed = pool.changed();
     let is_woken = || {
@@ -456,7 +456,7 @@ fn dropped_transactions_have_a_reason() {
     assert_eq!(reason(&own[0]), Some(DropReason::Replaced));
     assert_eq!(reason(&own[2]), Some(DropReason::Evicted));
     let poor = |_| SenderState::default();
-    pool.on_jump(&poor, BASE_FEE);
+    pool.refresh_all_senders(&poor, BASE_FEE);
     assert_eq!(reason(&own[1]), Some(DropReason::InsufficientFunds));
     // In a block, or in the pool again, it is not dropped.
     pool.on_block(&own[..1], &|_| rich(1), BASE_FEE);
@@ -466,7 +466,7 @@ fn dropped_transactions_have_a_reason() {
 }
 
 #[test]
-fn own_transactions_that_blocks_skipped_are_found() {
+fn locally_submitted_transactions_that_blocks_passed_over_are_listed() {
     let pool = txpool(limits(100));
     let txs: Vec<Tx> = (0..6).map(|from| tx(from, 0, 9 * GWEI, GWEI)).collect();
     for (tx, origin) in txs.iter().zip([
@@ -479,37 +479,46 @@ fn own_transactions_that_blocks_skipped_are_found() {
     ]) {
         pool.add(Arc::clone(tx), origin, rich(0)).unwrap();
     }
-    assert!(pool.own_before(pool.reached(), 9).is_empty());
+    assert!(
+        pool.own_transactions_before(pool.reached_arrival(), 9)
+            .is_empty()
+    );
     // The leader did not receive the first three.
     pool.on_block(&txs[3..5], &|_| rich(1), BASE_FEE);
-    assert_eq!(pool.own_before(pool.reached(), 9), txs[1..3]);
-    assert_eq!(pool.own_before(pool.reached(), 1), txs[1..2]);
-    assert_eq!(pool.own_before(u64::MAX, 9).len(), 3);
+    assert_eq!(
+        pool.own_transactions_before(pool.reached_arrival(), 9),
+        txs[1..3]
+    );
+    assert_eq!(
+        pool.own_transactions_before(pool.reached_arrival(), 1),
+        txs[1..2]
+    );
+    assert_eq!(pool.own_transactions_before(u64::MAX, 9).len(), 3);
     // A late one does not set the others back.
-    let reached = pool.reached();
+    let reached = pool.reached_arrival();
     pool.on_block(&txs[1..2], &|_| rich(1), BASE_FEE);
-    assert_eq!(pool.reached(), reached);
-    assert_eq!(pool.own_before(reached, 9), txs[2..3]);
+    assert_eq!(pool.reached_arrival(), reached);
+    assert_eq!(pool.own_transactions_before(reached, 9), txs[2..3]);
     // The node of the first has gone, and its client sends it here.
     assert!(pool.check_new(&txs[0].hash()).is_err());
     let both = [0, 2].map(|from| Arc::clone(&txs[from]));
-    assert_eq!(pool.own_before(reached, 9), both);
+    assert_eq!(pool.own_transactions_before(reached, 9), both);
 }
 
 #[test]
-fn after_a_jump_every_sender_is_checked() {
+fn after_the_head_skips_blocks_every_senders_nonce_is_rechecked() {
     let pool = txpool(limits(1_000));
     for from in 0..200 {
         for nonce in 0..2 {
             add(&pool, &tx(from, nonce, 9 * GWEI, GWEI)).unwrap();
         }
     }
-    pool.on_jump(&|_| rich(1), BASE_FEE);
+    pool.refresh_all_senders(&|_| rich(1), BASE_FEE);
     assert_eq!(pool.len(), 200);
     let left = drain(pool.best(BASE_FEE));
     assert_eq!(left.len(), 200);
     assert!(left.iter().all(|tx| tx.nonce() == 1));
-    pool.on_jump(&|_| rich(2), BASE_FEE);
+    pool.refresh_all_senders(&|_| rich(2), BASE_FEE);
     assert!(pool.is_empty());
 }
 
@@ -548,13 +557,13 @@ fn a_transaction_that_no_block_can_hold_is_dropped_at_once() {
     // Its successor waits for another one of its nonce; other senders go on.
     assert_eq!(places(&drain(best)), [(signer(1).address(), 0)]);
     assert!(!pool.contains(&hopeless.hash()));
-    assert_eq!((pool.len(), pool.stats().executable), (2, 1));
+    assert_eq!((pool.len(), pool.stats().executable_count), (2, 1));
     add(&pool, &tx(0, 0, 9 * GWEI, 3 * GWEI)).unwrap();
-    assert_eq!(pool.stats().executable, 3);
+    assert_eq!(pool.stats().executable_count, 3);
 }
 
 #[test]
-fn returned_transactions_are_not_announced() {
+fn transactions_put_back_into_the_pool_are_not_announced_to_subscribers() {
     let pool = txpool(limits(100));
     let mut new = pool.subscribe_new();
     let tx = tx(0, 0, 9 * GWEI, GWEI);
@@ -570,24 +579,28 @@ fn transactions_of_an_account_that_lost_its_role_leave_the_pool() {
     let with = |role| SenderState { role, ..rich(0) };
     let waiting = tx(0, 0, 10 * GWEI, GWEI);
     let sender = waiting.sender();
-    let refused = pool.add(Arc::clone(&waiting), TxOrigin::Local, with(Role::Nobody));
+    let refused = pool.add(
+        Arc::clone(&waiting),
+        TxOrigin::Local,
+        with(AccountRole::Nobody),
+    );
     let refused = refused.unwrap_err();
     let expected = TransactionError::SenderNotPermitted { sender };
     assert_eq!(refused, TxPoolError::Invalid(expected));
     // A peer with a newer head may have sent it.
-    assert!(refused.may_pass());
+    assert!(refused.is_retryable());
     let hash = waiting.hash();
-    pool.add(waiting, TxOrigin::Local, with(Role::Sender))
+    pool.add(waiting, TxOrigin::Local, with(AccountRole::Sender))
         .unwrap();
-    pool.on_jump(&|_| with(Role::Sender), BASE_FEE);
+    pool.refresh_all_senders(&|_| with(AccountRole::Sender), BASE_FEE);
     assert_eq!(pool.len(), 1);
-    pool.on_jump(&|_| with(Role::Nobody), BASE_FEE);
+    pool.refresh_all_senders(&|_| with(AccountRole::Nobody), BASE_FEE);
     assert!(pool.is_empty());
     assert_eq!(pool.dropped(&hash), Some(DropReason::NotPermitted));
 }
 
 #[test]
-fn new_parameters_drop_what_they_exclude() {
+fn a_higher_minimum_base_fee_or_lower_gas_limit_drops_transactions_that_no_longer_qualify() {
     let pool = txpool(limits(100));
     let first = spec(1_000).0.genesis_params();
     let (cheap, dear) = (tx(0, 0, 2 * GWEI, GWEI), tx(1, 0, 10 * GWEI, GWEI));
@@ -618,7 +631,7 @@ mod timed {
     use super::*;
 
     #[test]
-    fn adding_is_fast() {
+    fn the_pool_adds_and_yields_more_than_500_transactions_per_second() {
         let txs: Vec<Tx> = (0..40u8)
             .flat_map(|from| (0..50).map(move |nonce| tx(from, nonce, 9 * GWEI, GWEI)))
             .collect();

@@ -16,11 +16,11 @@ const MIN_BLOCKS: usize = 2;
 /// Measures the chain's transaction rate under a backlog. Without a backlog, the rate would show
 /// only the demand, not the capacity.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Throughput {
+pub(super) struct ThroughputEstimator {
     window: Option<MeasurementWindow>,
     /// How many executable transactions the room for clients holds; `None` without a lasting
     /// backlog.
-    pub(super) places: Option<usize>,
+    pub(super) client_tx_capacity: Option<usize>,
 }
 
 /// The period over which the rate is being measured.
@@ -32,7 +32,7 @@ struct MeasurementWindow {
     had_backlog: bool,
 }
 
-impl Throughput {
+impl ThroughputEstimator {
     /// Records a block that held `mined` transactions and left `waiting` executable ones. `now` is
     /// the age of the pool.
     pub(super) fn on_block(&mut self, now: Duration, mined: usize, waiting: usize) {
@@ -52,7 +52,7 @@ impl Throughput {
             let by_rate =
                 (window.mined_transactions as f64 * WINDOW.div_duration_f64(elapsed)) as usize;
             let by_blocks = MIN_BLOCKS * window.mined_transactions / window.block_count;
-            self.places = Some(by_rate.max(by_blocks).max(MIN_PLACES));
+            self.client_tx_capacity = Some(by_rate.max(by_blocks).max(MIN_PLACES));
             has_backlog = window.had_backlog;
         }
 

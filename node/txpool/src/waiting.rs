@@ -3,7 +3,7 @@
 use alloy_primitives::U256;
 use axolotl_ledger::Tx;
 
-use super::{interrupted::InterruptedSet, queue::SenderQueue};
+use super::{interrupted::InterruptedTransactions, queue::SenderQueue};
 
 /// What keeps a transaction out of the next block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,9 +57,9 @@ impl WaitReason {
 
 /// A part of the pool.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct WaitingPage {
+pub struct WaitingTransactionsPage {
     /// Transactions in the whole pool.
-    pub total: usize,
+    pub total_in_pool: usize,
     /// The transactions of this page, ordered by sender and nonce.
     pub transactions: Vec<(Tx, WaitReason)>,
 }
@@ -67,7 +67,7 @@ pub struct WaitingPage {
 /// Returns a sender's transactions by nonce, with why each waits for a block with this base fee.
 pub(super) fn reasons<'a>(
     queue: &'a SenderQueue,
-    interrupted: &'a InterruptedSet,
+    interrupted: &'a InterruptedTransactions,
     base_fee: u64,
 ) -> impl Iterator<Item = (&'a Tx, WaitReason)> {
     let mut cumulative_cost = U256::ZERO;

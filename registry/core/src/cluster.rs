@@ -1,6 +1,6 @@
 //! The state of the kernel together with that of the features.
 //!
-//! The state machine of recoveries is not part of it: [`Core`](crate::Core) keeps that separately.
+//! The state machine of recoveries is not part of it: [`RegistryCore`](crate::RegistryCore) keeps that separately.
 
 use std::mem::take;
 
@@ -9,9 +9,11 @@ use axolotl_common::genesis::GenesisError;
 use crate::{
     features::{
         backups::{Backups, lag::ArchiveLag},
-        history::{floor::Floor, restoration::Restoration, retention::Retention},
+        history::{
+            floor::HistoryFloorState, restoration::BlockRestoration, retention::DataRetention,
+        },
         maintenance::Maintenance,
-        scaling::{autoscaler::Scaling, stalls::Spares},
+        scaling::{autoscaler::ObserverScaling, stalls::Spares},
         upgrades::Upgrades,
     },
     kernel::{feature_requests::FeaturePlannerRequests, state::KernelState},
@@ -28,15 +30,15 @@ pub struct Cluster {
     /// The current or last upgrade.
     pub upgrades: Upgrades,
     /// The desired number of observers.
-    pub scaling: Scaling,
+    pub scaling: ObserverScaling,
     /// Which nodes are kept as spares, and which spares have stalled.
     pub(crate) spares: Spares,
     /// The data of removed nodes that is still on disk.
-    pub(crate) retention: Retention,
+    pub(crate) retention: DataRetention,
     /// How far back the chain's blocks are meant to be available.
-    pub(crate) history_floor: Floor,
+    pub(crate) history_floor: HistoryFloorState,
     /// The restoration of missing blocks, and the losses that were accepted.
-    pub(crate) restoration: Restoration,
+    pub(crate) restoration: BlockRestoration,
     /// The newest verified backups.
     pub(crate) backups: Backups,
     /// How far the backup archive is behind the chain.
@@ -63,22 +65,22 @@ impl Cluster {
                 stored.upgrade.take(),
                 stored.configured_node_releases.take(),
             ),
-            scaling: Scaling::restored(
+            scaling: ObserverScaling::restored(
                 stored.requested_observers,
                 managed_observers,
                 &rules.observers,
             ),
             spares: Spares::default(),
-            retention: Retention::restored(
+            retention: DataRetention::restored(
                 take(&mut stored.removed_nodes_kept_data).into_values(),
                 rules.replaced_validator_data_ttl,
                 wall_ms,
             ),
-            history_floor: Floor::restored(
+            history_floor: HistoryFloorState::restored(
                 stored.block_retention_floor.take(),
                 stored.nodes.values(),
             ),
-            restoration: Restoration::restored(take(&mut stored.accepted_block_loss)),
+            restoration: BlockRestoration::restored(take(&mut stored.accepted_block_loss)),
             backups: Backups::restored(take(&mut stored.newest_backups)),
             archive_lag: ArchiveLag::default(),
             kernel: KernelState::restored(stored, rules, wall_ms)?,

@@ -1,4 +1,4 @@
-//! [`Core`]: the registry's state, and the turn that orders the effects of an input.
+//! [`RegistryCore`]: the registry's state, and the turn that orders the effects of an input.
 //!
 //! Inputs are grouped by their source or subject. Each group is a handle that borrows the core, in
 //! a module of its own. A handle dispatches to the kernel and the features.
@@ -33,7 +33,7 @@ use crate::{
     cluster::Cluster,
     features::{
         health::warnings::{self, ShellReports},
-        incidents::monitor::Monitor,
+        incidents::monitor::IncidentMonitor,
         scaling,
         upgrades::steps::Upgrader,
     },
@@ -69,11 +69,11 @@ const NUMBERS_PER_START_BITS: u32 = 32;
 
 /// The registry's state. The documentation of the crate lists the obligations of callers.
 #[derive(Debug)]
-pub struct Core {
+pub struct RegistryCore {
     settings: CoreSettings,
     cluster: Cluster,
     recovery: Recovery,
-    start: StoredRegistryStart,
+    registry_start: StoredRegistryStart,
     next_event_number: u64,
     next_stream_number: u64,
     listing_memory: RuntimeListingMemory,
@@ -87,13 +87,13 @@ pub struct Core {
     volume_expansion_faults: Vec<(NodeId, Notice)>,
     shell_reports: ShellReports,
     last_announced: LastAnnouncedState,
-    monitor: Monitor,
+    incident_monitor: IncidentMonitor,
     /// The reasons for waiting in the last plan. Only a new reason becomes an event.
     last_wait_reasons: Vec<PlanWaitReason>,
     last_logged_recovery: Option<LoggedRecoveryProgress>,
 }
 
-impl Core {
+impl RegistryCore {
     /// Restores the core from a store. `start_id` identifies this start of the registry.
     ///
     /// # Errors
@@ -134,12 +134,12 @@ impl Core {
 
         let mut core = Self {
             listing_memory: RuntimeListingMemory::new(&cluster.kernel),
-            monitor: Monitor::restored(&cluster.kernel, &[]),
+            incident_monitor: IncidentMonitor::restored(&cluster.kernel, &[]),
             cluster,
             recovery,
             settings,
             next_event_number: (start.start_number << NUMBERS_PER_START_BITS) + 1,
-            start,
+            registry_start: start,
             next_stream_number: 1,
             runtime_fault: None,
             signing_fault: None,
@@ -167,11 +167,11 @@ impl Core {
     /// Restores the incidents and the chain's progress from the stored events, oldest first. Must
     /// be called before the first input.
     pub fn restore_from_events(&mut self, events: &[Event]) {
-        self.monitor = Monitor::restored(&self.cluster.kernel, events);
+        self.incident_monitor = IncidentMonitor::restored(&self.cluster.kernel, events);
         self.cluster
             .kernel
             .chain_progress
-            .restore_from_events(events, self.start.at_ms);
+            .restore_from_events(events, self.registry_start.at_ms);
 
         if let Some(newest) = events.last() {
             self.skip_event_ids_up_to(newest.id);
@@ -181,7 +181,7 @@ impl Core {
     /// Numbers new events above a stored one. A restored store repeats the number of the lost
     /// start, and a reader that has seen that start's events would miss any with lower IDs.
     pub fn skip_event_ids_up_to(&mut self, stored_id: u64) {
-        if stored_id >> NUMBERS_PER_START_BITS == self.start.start_number {
+        if stored_id >> NUMBERS_PER_START_BITS == self.registry_start.start_number {
             self.next_event_number = self.next_event_number.max(stored_id + 1);
         }
     }
@@ -319,13 +319,14 @@ impl Core {
         self.announcer(out).schedule_wake_up(&verdicts);
 
         halts::review(&mut self.cluster.kernel, out);
-        self.monitor.review(&self.cluster.kernel, &verdicts, out);
+        self.incident_monitor
+            .review(&self.cluster.kernel, &verdicts, out);
     }
 
     /// Returns the event that announces this start.
     fn start_event(&self) -> ClusterEvent {
         let state = &self.cluster.kernel;
-        let registry_start_counter = self.start.start_number;
+        let registry_start_counter = self.registry_start.start_number;
         let registered_nodes = state.nodes.all().len();
 
         match (state.membership.chain(), state.membership.foreign_genesis()) {
@@ -404,14 +405,14 @@ impl Core {
         OperatorHandler {
             cluster: &mut self.cluster,
             recovery: &self.recovery,
-            out,
+            effects: out,
         }
     }
 
     fn upgrader<'a>(&'a mut self, out: &'a mut EffectCollector) -> Upgrader<'a> {
         Upgrader {
             cluster: &mut self.cluster,
-            out,
+            effects: out,
         }
     }
 

@@ -3,7 +3,7 @@
 //! node replaces a failed validator, and how a lost quorum is recovered.
 //!
 //! This crate has no clock, no randomness and no I/O. Each input is a method of a handle that
-//! borrows the [`Core`], as in `core.nodes().register(..)`. The method receives the
+//! borrows the [`RegistryCore`], as in `core.nodes().register(..)`. The method receives the
 //! [`ClockReadings`] and random values as arguments, and returns an [`InputOutcome`]: effects, and
 //! an answer for the caller.
 //!
@@ -33,17 +33,17 @@
 //! # Inputs
 //! | handle | for |
 //! |---|---|
-//! | [`Core::nodes`] | the calls of nodes |
-//! | [`Core::runtime`] | the reports of the runtime |
-//! | [`Core::reconciler`] | the steps of the reconciliation loop |
-//! | [`Core::lease`] | the renewals of the lease |
-//! | [`Core::admin`] | the calls of operators |
-//! | [`Core::governance`] | the changes of forks, parameters and owners |
-//! | [`Core::history`] | the inputs that restore missing blocks |
-//! | [`Core::backups`] | the calls about backups and archives |
-//! | [`Core::signing`] | the exchange with an external signer |
-//! | [`Core::monitoring`] | the status, and the observations of the shell that it shows |
-//! | [`Core::views`] | the read-only views of the state |
+//! | [`RegistryCore::nodes`] | the calls of nodes |
+//! | [`RegistryCore::runtime`] | the reports of the runtime |
+//! | [`RegistryCore::reconciler`] | the steps of the reconciliation loop |
+//! | [`RegistryCore::lease`] | the renewals of the lease |
+//! | [`RegistryCore::admin`] | the calls of operators |
+//! | [`RegistryCore::governance`] | the changes of forks, parameters and owners |
+//! | [`RegistryCore::history`] | the inputs that restore missing blocks |
+//! | [`RegistryCore::backups`] | the calls about backups and archives |
+//! | [`RegistryCore::signing`] | the exchange with an external signer |
+//! | [`RegistryCore::monitoring`] | the status, and the observations of the shell that it shows |
+//! | [`RegistryCore::views`] | the read-only views of the state |
 //!
 //! # Layers
 //! A module imports only from those listed below it, except that any module may import a feature's
@@ -51,7 +51,7 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `inputs`, `operator` | [`Core`] and its handles: dispatch each input |
+//! | `inputs`, `operator` | [`RegistryCore`] and its handles: dispatch each input |
 //! | `views` | assemble `GET /status` |
 //! | `planning` | calls the rules of kernel and features in a fixed order |
 //! | [`cluster`], [`features`] | maintenance, upgrades, scaling, history, backups, incidents, health |
@@ -90,12 +90,12 @@ use axolotl_common::{
 pub use self::{
     features::{
         backups::BackupWarning,
-        health::warnings::Warning,
+        health::warnings::OperatorWarning,
         history::{disks::DiskWarning, warnings::HistoryWarning},
     },
     inputs::{
-        AdminInputs, BackupInputs, Core, CoreViews, GovernanceInputs, HistoryInputs, LeaseInputs,
-        MonitoringInputs, NodeInputs, ReconcilerInputs, RuntimeInputs, SigningInputs,
+        AdminInputs, BackupInputs, CoreViews, GovernanceInputs, HistoryInputs, LeaseInputs,
+        MonitoringInputs, NodeInputs, ReconcilerInputs, RegistryCore, RuntimeInputs, SigningInputs,
     },
     kernel::{
         handlers::{

@@ -12,10 +12,10 @@ use crate::{
     Now,
     cluster::Cluster,
     features::{
-        history::{expiry, handover, types::DataStep},
+        history::{expiry, handover, types::KeptDataEvent},
         maintenance::requests::MaintenanceDecision,
         scaling,
-        upgrades::{steps::Upgrader, types::UpgradeChange},
+        upgrades::{steps::Upgrader, types::UpgradeDecision},
     },
     kernel::{
         fleet::{
@@ -46,20 +46,20 @@ use crate::{
 pub(crate) struct OperatorHandler<'a> {
     pub(crate) cluster: &'a mut Cluster,
     pub(crate) recovery: &'a Recovery,
-    pub(crate) out: &'a mut EffectCollector,
+    pub(crate) effects: &'a mut EffectCollector,
 }
 
 impl OperatorHandler<'_> {
     fn plan(&mut self) -> Plan {
-        let now = self.out.input_time.now;
+        let now = self.effects.input_time.now;
         let fence = fences::fence(&self.cluster.kernel, self.recovery, now);
         planning::plan(self.cluster, now, fence)
     }
 
     /// Emits a decision as an event, wakes the reconciler, and returns the response to the call.
     pub(crate) fn announce_decision(&mut self, decision: &ClusterEvent) -> AcceptedChangeResponse {
-        self.out.event(decision);
-        self.out.push(Effect::Replan);
+        self.effects.event(decision);
+        self.effects.push(Effect::Replan);
         self.build_response(decision)
     }
 
@@ -74,11 +74,11 @@ impl OperatorHandler<'_> {
             return self.build_response(&decision);
         };
 
-        self.cluster.maintenance.request(reservation, self.out);
+        self.cluster.maintenance.request(reservation, self.effects);
         self.cluster.publish_feature_requests();
 
         // The maintenance waits for heartbeats that are newer than this request, so ask for them.
-        self.cluster.kernel.nodes.probe(self.out);
+        self.cluster.kernel.nodes.probe(self.effects);
         self.announce_decision(&decision)
     }
 
@@ -123,10 +123,10 @@ impl OperatorHandler<'_> {
             requested_validators: target,
             configured_validators_at_request: kernel.rules.default_target_validators,
         };
-        kernel.membership.set_target(stored_target, self.out);
+        kernel.membership.set_target(stored_target, self.effects);
 
         // The set does not grow while a validator is down, so the response names those that are.
-        let observed = snapshot::observe(kernel, self.out.input_time.now, None);
+        let observed = snapshot::observe(kernel, self.effects.input_time.now, None);
         let non_voting_validators = observed
             .seats
             .iter()
@@ -145,7 +145,7 @@ impl OperatorHandler<'_> {
     fn upgrader(&mut self) -> Upgrader<'_> {
         Upgrader {
             cluster: self.cluster,
-            out: self.out,
+            effects: self.effects,
         }
     }
 
@@ -159,14 +159,14 @@ impl OperatorHandler<'_> {
 
         // The registry's settings may name a release whose upgrade has not started yet. Mark that
         // release as handled, or it would later replace the one that the operator has chosen.
-        self.cluster.upgrades.declared.settle(self.out);
+        self.cluster.upgrades.declared_release.settle(self.effects);
         Ok(self.announce_decision(&ClusterEvent::Upgrade(event)))
     }
 
     /// Pauses, resumes or aborts the upgrade.
     pub(crate) fn change_upgrade(
         &mut self,
-        change: UpgradeChange,
+        change: UpgradeDecision,
     ) -> Result<AcceptedChangeResponse, CallError> {
         let event = self.upgrader().change(change)?;
         Ok(self.announce_decision(&ClusterEvent::Upgrade(event)))
@@ -177,7 +177,7 @@ impl OperatorHandler<'_> {
         &mut self,
         requested: usize,
     ) -> Result<AcceptedChangeResponse, CallError> {
-        let event = scaling::request_observers(self.cluster, requested, self.out)?;
+        let event = scaling::request_observers(self.cluster, requested, self.effects)?;
         Ok(self.announce_decision(&ClusterEvent::Observers(event)))
     }
 
@@ -188,7 +188,7 @@ impl OperatorHandler<'_> {
         label: &NodeId,
         how: DepartureKind,
     ) -> Result<AcceptedChangeResponse, CallError> {
-        let now = self.out.input_time.now;
+        let now = self.effects.input_time.now;
         let kernel = &self.cluster.kernel;
         let observed = snapshot::observe(kernel, now, None);
 
@@ -220,15 +220,15 @@ impl OperatorHandler<'_> {
             requested_departure: Some(departure),
             ..node.record.clone()
         };
-        self.cluster.kernel.nodes.put(record, self.out);
+        self.cluster.kernel.nodes.put(record, self.effects);
 
         // A deleted node no longer counts in deciding how much history the chain should have.
         if how == DepartureKind::Delete {
             self.cluster
                 .history_floor
-                .release(|node| *node == key, self.out);
+                .release(|node| *node == key, self.effects);
         }
-        self.out.push(Effect::NotifyStreams);
+        self.effects.push(Effect::NotifyStreams);
 
         // The response warns if historical state exists only on this node.
         let verdicts = self.cluster.kernel.liveness_verdicts(now);
@@ -260,7 +260,7 @@ impl OperatorHandler<'_> {
     /// Has the reconciler start a node that was stopped or drained, or that is in its back-off.
     pub(crate) fn start(&mut self, label: &NodeId) -> Result<AcceptedChangeResponse, CallError> {
         let node = label.clone();
-        let now = self.out.input_time.now;
+        let now = self.effects.input_time.now;
 
         let is_startable = |managed: &&ManagedNode| {
             matches!(
@@ -288,9 +288,9 @@ impl OperatorHandler<'_> {
                 requested_departure: None,
                 ..registered.record.clone()
             };
-            kernel.nodes.put(record, self.out);
+            kernel.nodes.put(record, self.effects);
         }
-        kernel.fleet.revive(&instance_label, self.out);
+        kernel.fleet.revive(&instance_label, self.effects);
 
         // The operator may be starting several nodes one by one, so replace none for a moment.
         kernel.fleet.extend_grace_period(now, START_GRACE);
@@ -385,10 +385,10 @@ impl OperatorHandler<'_> {
             requested_departure,
             ..node.record.clone()
         };
-        self.cluster.kernel.nodes.put(record, self.out);
+        self.cluster.kernel.nodes.put(record, self.effects);
 
         // The list of peers that nodes receive depends on which nodes may become validators.
-        self.out.push(Effect::NotifyStreams);
+        self.effects.push(Effect::NotifyStreams);
 
         let node = label.clone();
         let decision = match approval {
@@ -408,7 +408,7 @@ impl OperatorHandler<'_> {
         let node = record.label.clone();
 
         let node_state = kernel
-            .liveness_verdicts(self.out.input_time.now)
+            .liveness_verdicts(self.effects.input_time.now)
             .get(&node)
             .map(|verdict| verdict.state);
         let is_running = matches!(
@@ -447,18 +447,19 @@ impl OperatorHandler<'_> {
         label: &NodeId,
         force: bool,
     ) -> Result<AcceptedChangeResponse, CallError> {
-        let released_data = expiry::release(self.cluster, label, force, self.out.input_time.now)?;
-        self.cluster.retention.keep(released_data, self.out);
+        let released_data =
+            expiry::release(self.cluster, label, force, self.effects.input_time.now)?;
+        self.cluster.retention.keep(released_data, self.effects);
 
         let node = label.clone();
-        Ok(self.announce_decision(&ClusterEvent::Data(DataStep::DataReleased { node })))
+        Ok(self.announce_decision(&ClusterEvent::Data(KeptDataEvent::DataReleased { node })))
     }
 
     /// Has the reconciler stop all managed nodes, and start none until the registry restarts.
     /// Returns the decision, which lists the nodes in the order in which they will be stopped.
     pub(crate) fn shut_down(&mut self) -> Notice {
-        self.cluster.kernel.fleet.shut_down(self.out);
-        self.out.push(Effect::Replan);
+        self.cluster.kernel.fleet.shut_down(self.effects);
+        self.effects.push(Effect::Replan);
 
         let stopping = self
             .plan()
@@ -471,7 +472,7 @@ impl OperatorHandler<'_> {
             .collect();
 
         let decision = ClusterEvent::ShuttingDown { stopping };
-        self.out.event(&decision);
+        self.effects.event(&decision);
         (&decision).into()
     }
 }

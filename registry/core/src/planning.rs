@@ -45,7 +45,7 @@ use crate::{
 #[derive(Clone, Debug)]
 pub(crate) struct PlanInput {
     /// Seats, candidates, instances and inhibitors, as the kernel observes them.
-    pub(crate) kernel: ObservedCluster,
+    pub(crate) observed_cluster: ObservedCluster,
     /// Removed nodes whose data is still on disk.
     pub(crate) retained_data: Vec<KeptInstance>,
     /// The observers that the registry has started, and their desired number.
@@ -74,11 +74,11 @@ pub(crate) fn observe(
         .collect();
 
     PlanInput {
-        retained_data: expiry::kept_places(cluster, &verdicts, now),
+        retained_data: expiry::kept_instances(cluster, &verdicts, now),
         observers: load::observers(cluster, &verdicts),
         rollout: rollout::rollout(cluster, now),
         spare_limits: spare_reports::limits(cluster, &kernel.seats, &verdicts, now),
-        kernel,
+        observed_cluster: kernel,
     }
 }
 
@@ -90,13 +90,13 @@ pub(crate) fn plan(cluster: &mut Cluster, now: Now, fence: Option<RegistryFenceR
     let desired = snapshot::desired(&cluster.kernel);
     let mut input = observe(cluster, now, fence.clone());
 
-    scaling::review_spares(cluster, &desired, &input.kernel, now);
+    scaling::review_spares(cluster, &desired, &input.observed_cluster, now);
     cluster.publish_feature_requests();
 
     // The review may have found that a stalled spare makes progress again. Observe once more, or
     // the plan would remove that spare because of the outdated snapshot.
     let shows_stalled_spare = input
-        .kernel
+        .observed_cluster
         .instances
         .iter()
         .any(|instance| instance.removal_reason == Some(RemovalReason::Stalled));
@@ -104,7 +104,7 @@ pub(crate) fn plan(cluster: &mut Cluster, now: Now, fence: Option<RegistryFenceR
         input = observe(cluster, now, fence);
     }
 
-    track_surplus(cluster, &desired, &mut input.kernel, now);
+    track_surplus(cluster, &desired, &mut input.observed_cluster, now);
     decide(&desired, &input, now)
 }
 
@@ -135,7 +135,7 @@ fn track_surplus(
 
 /// Returns the plan, as a pure function of the desired and the observed state.
 pub(crate) fn decide(desired: &DesiredCluster, input: &PlanInput, now: Now) -> Plan {
-    let observed = &input.kernel;
+    let observed = &input.observed_cluster;
     let rollout = input.rollout.as_ref();
     let permits = &OperationPermits::of(desired, observed, now);
     let view = PlanContext {

@@ -40,7 +40,7 @@ pub(super) enum ContainerState {
 
 /// A container of a node.
 #[derive(Clone, Debug)]
-pub(super) struct Container {
+pub(super) struct NodeContainer {
     pub(super) id: String,
     pub(super) name: String,
     pub(super) node: NodeId,
@@ -48,7 +48,7 @@ pub(super) struct Container {
     pub(super) state: ContainerState,
     pub(super) image_id: String,
     /// The image that this external container had before it was upgraded, if it was.
-    pub(super) original_image: Option<String>,
+    pub(super) image_before_upgrade: Option<String>,
     /// Digest of its settings, if the registry of this release made it.
     pub(super) settings_digest: Option<String>,
     /// When the container was created, in seconds since 1970.
@@ -59,18 +59,18 @@ pub(super) struct Container {
     pub(super) host_ports: Vec<u16>,
     /// Names of the networks that the container is attached to.
     pub(super) networks: Vec<String>,
-    generation: u64,
+    spawn_attempt: u64,
     public_rpc_url: Option<String>,
     machine: Option<Machine>,
 }
 
 /// The labels of a container or volume.
-pub(super) struct Labels<'a> {
+pub(super) struct DockerLabels<'a> {
     labels: &'a HashMap<String, String>,
     own_store_id: &'a str,
 }
 
-impl<'a> Labels<'a> {
+impl<'a> DockerLabels<'a> {
     /// Wraps labels for reading by the registry whose store has the id `own_store_id`.
     pub(super) fn new(labels: &'a HashMap<String, String>, own_store_id: &'a str) -> Self {
         Self {
@@ -111,11 +111,11 @@ impl<'a> Labels<'a> {
     }
 }
 
-impl Container {
+impl NodeContainer {
     /// Converts an entry of the engine's list. Returns `None` if the container belongs to no node.
     pub(super) fn from_summary(summary: ContainerSummary, own_store_id: &str) -> Option<Self> {
         let labels = summary.labels.unwrap_or_default();
-        let labels = Labels::new(&labels, own_store_id);
+        let labels = DockerLabels::new(&labels, own_store_id);
 
         let published = summary.ports.unwrap_or_default();
         let mut host_ports = labels.ports();
@@ -139,12 +139,12 @@ impl Container {
                 _ => ContainerState::Exited,
             },
             image_id: summary.image_id.unwrap_or_default(),
-            original_image: labels.labels.get(ORIGINAL_IMAGE_LABEL).cloned(),
+            image_before_upgrade: labels.labels.get(ORIGINAL_IMAGE_LABEL).cloned(),
             settings_digest: labels.labels.get(SETTINGS_LABEL).cloned(),
             created_at_s: summary.created.unwrap_or(0),
             status_text: summary.status.unwrap_or_default(),
             host_ports,
-            generation: labels.generation(),
+            spawn_attempt: labels.generation(),
             public_rpc_url: published.iter().find_map(rpc_url),
             machine: None,
         })
@@ -169,7 +169,7 @@ impl Container {
     pub(super) fn instance(&self) -> Instance {
         Instance {
             node: self.node.clone(),
-            spawn_attempt: self.generation,
+            spawn_attempt: self.spawn_attempt,
             runtime_info: RuntimeInfo::Docker {
                 container: self.name.clone(),
             },
@@ -201,7 +201,7 @@ impl Container {
 
 /// Keeps all running containers. For a node that has none, keeps its newest container, preferring
 /// one that has run to one that never started.
-pub(super) fn current_containers(mut containers: Vec<Container>) -> Vec<Container> {
+pub(super) fn current_containers(mut containers: Vec<NodeContainer>) -> Vec<NodeContainer> {
     containers.sort_by_key(|c| {
         let rank = match c.state {
             ContainerState::Running => 0,
@@ -211,7 +211,7 @@ pub(super) fn current_containers(mut containers: Vec<Container>) -> Vec<Containe
         (c.node.number(), c.node.clone(), rank, -c.created_at_s)
     });
 
-    let mut kept: Vec<Container> = Vec::new();
+    let mut kept: Vec<NodeContainer> = Vec::new();
     for container in containers {
         let is_first_of_node = kept.last().is_none_or(|last| last.node != container.node);
         if container.state == ContainerState::Running || is_first_of_node {
@@ -224,14 +224,14 @@ pub(super) fn current_containers(mut containers: Vec<Container>) -> Vec<Containe
 /// Returns the image of a container that this registry made for a later generation. A late call
 /// from a paused registry, or a call based on an older copy of the store, must not undo an upgrade.
 pub(super) fn image_of_later_generation(
-    containers: &[Container],
+    containers: &[NodeContainer],
     generation: u64,
 ) -> Option<&String> {
     let newest = containers
         .iter()
         .filter(|c| c.origin == InstanceOrigin::Registry)
-        .max_by_key(|c| c.generation)?;
-    (newest.generation > generation).then_some(&newest.image_id)
+        .max_by_key(|c| c.spawn_attempt)?;
+    (newest.spawn_attempt > generation).then_some(&newest.image_id)
 }
 
 /// Returns a container's own name: names with a second slash are links from other containers.
@@ -257,21 +257,21 @@ fn rpc_url(port: &PortSummary) -> Option<String> {
 mod tests {
     use super::*;
 
-    fn container(node: &str, state: ContainerState, created_at_s: i64) -> Container {
-        Container {
+    fn container(node: &str, state: ContainerState, created_at_s: i64) -> NodeContainer {
+        NodeContainer {
             id: format!("{node}-{created_at_s}"),
             name: node.to_owned(),
             node: node.parse().unwrap(),
             origin: InstanceOrigin::External,
             state,
             image_id: String::new(),
-            original_image: None,
+            image_before_upgrade: None,
             settings_digest: None,
             created_at_s,
             status_text: "Exited (0)".to_owned(),
             host_ports: Vec::new(),
             networks: Vec::new(),
-            generation: 0,
+            spawn_attempt: 0,
             public_rpc_url: None,
             machine: None,
         }
@@ -312,10 +312,10 @@ mod tests {
     }
 
     #[test]
-    fn a_late_start_keeps_the_image_of_a_later_generation() {
-        let upgraded = [Container {
+    fn a_delayed_start_request_keeps_the_image_of_a_container_from_a_later_start() {
+        let upgraded = [NodeContainer {
             origin: InstanceOrigin::Registry,
-            generation: 3,
+            spawn_attempt: 3,
             image_id: "new".to_owned(),
             ..container("node1", ContainerState::Exited, 1)
         }];
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn links_of_other_containers_are_not_a_name() {
+    fn a_link_alias_from_another_container_is_not_taken_as_the_containers_name() {
         let names = ["/other/node1".to_owned(), "/axolotl-node1".to_owned()];
         assert_eq!(own_name(&names).as_deref(), Some("axolotl-node1"));
     }

@@ -18,13 +18,13 @@ use bollard::{
 };
 
 use super::{
-    ContainerState, Inner,
+    ContainerState, DockerRuntimeState,
     container::{
-        Container, GENERATION_LABEL, NETWORK_LABEL, NODE_LABEL, PORTS_LABEL, SETTINGS_LABEL,
+        GENERATION_LABEL, NETWORK_LABEL, NODE_LABEL, NodeContainer, PORTS_LABEL, SETTINGS_LABEL,
         STORE_LABEL, image_of_later_generation,
     },
     engine::EngineError,
-    reach::{HostPorts, NetworkSettings},
+    reach::{ContainerNetworkSettings, HostPorts},
 };
 
 /// How many sets of host ports are tried for a new container.
@@ -45,7 +45,7 @@ const LOG_LIMITS: [(&str, &str); 2] = [("max-size", "10m"), ("max-file", "3")];
 /// How many characters of the store's id are appended to a volume's name if the name is taken.
 const STORE_ID_SUFFIX_LEN: usize = 8;
 
-impl Inner {
+impl DockerRuntimeState {
     /// Starts a node: in its existing container, or in a new one.
     pub(super) async fn spawn(&self, spec: &SpawnSpec) -> Result<Instance, RuntimeFault> {
         let _creation_guard = self.creation_lock.lock().await;
@@ -289,8 +289,8 @@ impl Inner {
         }
 
         Err(RuntimeFault::NoPort {
-            p2p: self.options.p2p_port,
-            rpc: self.options.rpc_port,
+            p2p: self.options.first_p2p_port,
+            rpc: self.options.first_rpc_port,
         })
     }
 
@@ -346,7 +346,7 @@ impl Inner {
         ports: HostPorts,
     ) -> ContainerCreateBody {
         let options = &self.options;
-        let network_settings = NetworkSettings::of(options.machine.as_ref(), name, ports);
+        let network_settings = ContainerNetworkSettings::of(options.machine.as_ref(), name, ports);
 
         let mut environment: Vec<(String, String)> = [
             ("NODE_ID", spec.node.to_string()),
@@ -361,14 +361,14 @@ impl Inner {
         .chain(network_settings.environment)
         .map(|(name, value)| (name.to_owned(), value))
         .collect();
-        environment.extend(node_settings(spec, &options.environment));
+        environment.extend(node_settings(spec, &options.extra_node_environment));
         // Point the settings that name files to the copies in the node's volume.
-        environment.extend(
-            options
-                .files
-                .iter()
-                .map(|file| (file.setting.clone(), format!("{DATA_DIR}/{}", file.name()))),
-        );
+        environment.extend(options.node_files.iter().map(|file| {
+            (
+                file.variable_name.clone(),
+                format!("{DATA_DIR}/{}", file.name()),
+            )
+        }));
         let environment = environment.iter().map(|(k, v)| format!("{k}={v}"));
 
         let mut labels = self.labels(&spec.node);
@@ -378,12 +378,12 @@ impl Inner {
         labels.insert(PORTS_LABEL.to_owned(), host_ports.join(","));
 
         let exposed_ports = network_settings
-            .port_mappings
+            .container_to_host_ports
             .iter()
             .map(|(container_port, _)| format!("{container_port}/tcp"));
         let port_bindings =
             network_settings
-                .port_mappings
+                .container_to_host_ports
                 .iter()
                 .map(|(container_port, host_port)| {
                     let binding = PortBinding {
@@ -394,7 +394,7 @@ impl Inner {
                 });
 
         let nanos = |duration: Duration| i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX);
-        let memory = i64::try_from(options.memory).unwrap_or(i64::MAX);
+        let memory = i64::try_from(options.memory_limit_bytes).unwrap_or(i64::MAX);
         ContainerCreateBody {
             image: Some(image.to_owned()),
             user: Some(format!("{USER_ID}:{USER_ID}")),
@@ -424,7 +424,7 @@ impl Inner {
                 cap_drop: Some(vec!["ALL".to_owned()]),
                 security_opt: Some(vec!["no-new-privileges:true".to_owned()]),
                 memory: Some(memory),
-                nano_cpus: options.cpus.map(|cpus| (cpus * 1e9) as i64),
+                nano_cpus: options.cpu_limit.map(|cpus| (cpus * 1e9) as i64),
                 // This limit covers memory plus swap, so the same value allows no swap.
                 memory_swap: Some(memory),
                 pids_limit: Some(MAX_PIDS),
@@ -454,7 +454,7 @@ pub(super) fn data_mount(volume: &str) -> Mount {
 }
 
 /// Returns the newest container of this origin, preferring those that have run.
-fn newest(containers: &[Container], origin: InstanceOrigin) -> Option<&Container> {
+fn newest(containers: &[NodeContainer], origin: InstanceOrigin) -> Option<&NodeContainer> {
     containers
         .iter()
         .filter(|c| c.origin == origin)
@@ -477,7 +477,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_port_that_is_taken_is_given_up() {
+    fn a_port_conflict_marks_the_port_named_in_the_error_as_taken_or_all_ports_if_none_is_named() {
         let ports = HostPorts {
             p2p: 50_054,
             rpc: 8_549,

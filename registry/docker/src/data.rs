@@ -14,14 +14,14 @@ use bollard::{
 };
 
 use super::{
-    ContainerState, Inner,
-    container::{Labels, NETWORK_LABEL, NODE_LABEL, STORE_LABEL},
+    ContainerState, DockerRuntimeState,
+    container::{DockerLabels, NETWORK_LABEL, NODE_LABEL, STORE_LABEL},
     create::data_mount,
     engine::EngineError,
     tokens::archive,
 };
 
-impl Inner {
+impl DockerRuntimeState {
     /// Returns the names of the volumes that this registry made for a node.
     pub(super) async fn own_volumes(&self, node: &NodeId) -> Result<Vec<String>, EngineError> {
         let volumes = self.volumes(format!("{NODE_LABEL}={node}")).await?;
@@ -43,13 +43,15 @@ impl Inner {
     }
 
     fn is_own(&self, volume: &Volume) -> bool {
-        Labels::new(&volume.labels, &self.options.store_id).origin() == InstanceOrigin::Registry
+        DockerLabels::new(&volume.labels, &self.options.store_id).origin()
+            == InstanceOrigin::Registry
     }
 
     /// Returns the nodes for which any registry of this network made a volume.
     pub(super) async fn nodes_with_volume(&self) -> Result<BTreeSet<NodeId>, EngineError> {
         let volumes = self.volumes(NODE_LABEL.to_owned()).await?;
-        let node = |volume: &Volume| Labels::new(&volume.labels, &self.options.store_id).node();
+        let node =
+            |volume: &Volume| DockerLabels::new(&volume.labels, &self.options.store_id).node();
         Ok(volumes.iter().filter_map(node).collect())
     }
 

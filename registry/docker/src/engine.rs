@@ -177,19 +177,19 @@ impl From<EngineError> for RuntimeFault {
 }
 
 /// The engine, connected when needed: it may stop and restart at any time.
-pub(super) struct Engine {
-    host: String,
+pub(super) struct DockerEngineClient {
+    address: String,
     /// Directory with the certificates for TLS, if TLS is used.
-    certificates: Option<PathBuf>,
+    tls_certificate_dir: Option<PathBuf>,
     client: Mutex<Option<Docker>>,
 }
 
-impl Engine {
+impl DockerEngineClient {
     /// Returns the engine at an address as in `DOCKER_HOST`.
     pub(super) fn new(host: String, certificates: Option<PathBuf>) -> Self {
         Self {
-            host,
-            certificates,
+            address: host,
+            tls_certificate_dir: certificates,
             client: Mutex::default(),
         }
     }
@@ -209,7 +209,7 @@ impl Engine {
     }
 
     fn connect(&self) -> Result<Docker, Error> {
-        let host = &self.host;
+        let host = &self.address;
         let timeout = CLIENT_TIMEOUT_S;
         let version = API_DEFAULT_VERSION;
 
@@ -219,7 +219,7 @@ impl Engine {
         if host.starts_with(SSH_SCHEME) {
             return Docker::connect_with_ssh(host, timeout, version, None);
         }
-        let Some(directory) = &self.certificates else {
+        let Some(directory) = &self.tls_certificate_dir else {
             return Docker::connect_with_http(host, timeout, version);
         };
 
@@ -305,7 +305,7 @@ impl Engine {
         match timeout(limit, call).await {
             Ok(answer) => answer.map_err(|e| self.explain(e)),
             Err(_) => Err(EngineError::Silent {
-                host: self.host.clone(),
+                host: self.address.clone(),
                 limit,
             }),
         }
@@ -313,7 +313,7 @@ impl Engine {
 
     /// Turns an error of the client into one that says what to do.
     pub(super) fn explain(&self, error: Error) -> EngineError {
-        let host = &self.host;
+        let host = &self.address;
         let cause = match error {
             Error::DockerResponseServerError {
                 status_code,

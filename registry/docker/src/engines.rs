@@ -13,7 +13,9 @@ use axolotl_common::{NodeId, Zone};
 use axolotl_registry_core::instance::{
     Instance, InstanceExit, ListedInstance, Machine, RuntimeCapabilities, RuntimeChange, SpawnSpec,
 };
-use axolotl_registry_runtime::{Attempt, ReaderSpec, Runtime, RuntimeError, RuntimeFault};
+use axolotl_registry_runtime::{
+    BlockReaderSpec, Runtime, RuntimeError, RuntimeFault, RuntimeOperation,
+};
 use futures::future::{BoxFuture, FutureExt, join_all};
 use parking_lot::Mutex;
 use tokio::{sync::mpsc, time::timeout};
@@ -33,7 +35,7 @@ struct KnownContainers {
     /// The result of the last listing or, before the first, what the registry's store recorded.
     last_listing: Vec<ListedInstance>,
     /// The ids of the containers that were to be stopped while the engine did not answer.
-    deferred_stops: BTreeSet<String>,
+    deferred_stop_ids: BTreeSet<String>,
     has_last_listing_failed: bool,
 }
 
@@ -44,11 +46,11 @@ struct MachineEngine {
 }
 
 /// Starts nodes as containers of several engines.
-pub struct DockerEngines {
+pub struct MultiEngineDockerRuntime {
     engines: Vec<MachineEngine>,
 }
 
-impl DockerEngines {
+impl MultiEngineDockerRuntime {
     /// Returns a runtime that reports what happens through `changes`. Each of the options names a
     /// machine; `known` are the containers on record. Must be called inside a tokio runtime.
     pub fn new(
@@ -58,11 +60,11 @@ impl DockerEngines {
     ) -> Self {
         let engines = options.into_iter().filter_map(|options| {
             let machine = options.machine.clone()?;
-            if options.host.starts_with("tcp://") && options.certificates.is_none() {
+            if options.engine_address.starts_with("tcp://") && options.tls_certificate_dir.is_none() {
                 tracing::warn!(
                     "the Docker engine at {} is reached without TLS: anyone who can reach its port has \
                      root access there; set DOCKER_CERT_PATH, or use ssh://",
-                    options.host
+                    options.engine_address
                 );
             }
 
@@ -105,7 +107,7 @@ impl DockerEngines {
     }
 
     async fn start(&self, spec: &SpawnSpec) -> Result<Instance, RuntimeError> {
-        let attempt = || Attempt::Start(spec.node.clone());
+        let attempt = || RuntimeOperation::Start(spec.node.clone());
 
         // A node that has data must start on the machine with that data. Anywhere else it would
         // have neither its key nor its blocks.
@@ -154,7 +156,7 @@ impl DockerEngines {
             if common_id.as_ref().is_some_and(|common_id| *common_id != id) {
                 let name = name.to_owned();
                 let machine = engine.machine.name.clone();
-                let attempt = Attempt::Release { name: name.clone() };
+                let attempt = RuntimeOperation::Release { name: name.clone() };
                 return Err(attempt.failed(RuntimeFault::OtherImage { name, machine }));
             }
             common_id = Some(id);
@@ -162,7 +164,7 @@ impl DockerEngines {
 
         common_id.ok_or_else(|| {
             let name = name.to_owned();
-            Attempt::Release { name }.failed(RuntimeFault::NoMachine)
+            RuntimeOperation::Release { name }.failed(RuntimeFault::NoMachine)
         })
     }
 
@@ -191,7 +193,11 @@ impl DockerEngines {
     /// Erases a removed node's data or destroys its key, as `attempt` says, on whichever machine
     /// has the data. Fails if the data was not found and an engine that might have it does not
     /// answer.
-    async fn erase_data_or_key(&self, attempt: Attempt, node: &NodeId) -> Result<(), RuntimeError> {
+    async fn erase_data_or_key(
+        &self,
+        attempt: RuntimeOperation,
+        node: &NodeId,
+    ) -> Result<(), RuntimeError> {
         let mut is_done = false;
         let mut unreachable_fault = None;
         for engine in &self.engines {
@@ -213,7 +219,7 @@ impl DockerEngines {
                 .await
                 .map_err(|error| attempt.failed(error))?;
             match attempt {
-                Attempt::Erase(_) => engine.runtime.erase(node).await?,
+                RuntimeOperation::Erase(_) => engine.runtime.erase(node).await?,
                 _ => engine.runtime.destroy_key(node).await?,
             }
             is_done = true;
@@ -265,7 +271,7 @@ impl MachineEngine {
     async fn start(&self, spec: &SpawnSpec) -> Result<Instance, RuntimeError> {
         // Carry out deferred stops first, which a listing does. Otherwise an old container, which
         // may run another release, would be mistaken for the node being started.
-        let has_deferred_stops = !self.known_containers.lock().deferred_stops.is_empty();
+        let has_deferred_stops = !self.known_containers.lock().deferred_stop_ids.is_empty();
         if has_deferred_stops {
             self.list().await?;
         }
@@ -275,7 +281,7 @@ impl MachineEngine {
     /// Makes a call that is part of every listing, and so must not wait for a machine that is down.
     async fn call_if_reachable<T>(
         &self,
-        attempt: Attempt,
+        attempt: RuntimeOperation,
         call: BoxFuture<'_, Result<T, RuntimeError>>,
     ) -> Result<T, RuntimeError> {
         if self.is_reachable()
@@ -291,7 +297,7 @@ impl MachineEngine {
         let is_away = self.known_containers.lock().has_last_listing_failed;
         if !is_away
             && let Ok(nodes) = self
-                .call_if_reachable(Attempt::List, self.runtime.chain_data())
+                .call_if_reachable(RuntimeOperation::List, self.runtime.chain_data())
                 .await
         {
             return nodes;
@@ -308,7 +314,7 @@ impl MachineEngine {
     /// Lists the instances on this machine, carries out deferred stops, and remembers the result.
     async fn list(&self) -> Result<Vec<ListedInstance>, RuntimeError> {
         let listed = self
-            .call_if_reachable(Attempt::List, self.runtime.list())
+            .call_if_reachable(RuntimeOperation::List, self.runtime.list())
             .await;
 
         let was_away = std::mem::replace(
@@ -335,7 +341,7 @@ impl MachineEngine {
                 .iter()
                 .any(|listed| listed.instance.runtime_handle == *container_id)
         };
-        known.deferred_stops.retain(is_listed);
+        known.deferred_stop_ids.retain(is_listed);
         known.last_listing.clone_from(&instances);
         drop(known);
         Ok(instances)
@@ -348,7 +354,7 @@ impl MachineEngine {
         if !self
             .known_containers
             .lock()
-            .deferred_stops
+            .deferred_stop_ids
             .contains(container_id)
         {
             return;
@@ -360,7 +366,7 @@ impl MachineEngine {
         }
         self.known_containers
             .lock()
-            .deferred_stops
+            .deferred_stop_ids
             .remove(container_id);
         listed.exit = Some(InstanceExit::Clean);
     }
@@ -375,13 +381,15 @@ impl MachineEngine {
         known
             .last_listing
             .retain(|listed| listed.instance.runtime_handle != instance.runtime_handle);
-        if known.deferred_stops.len() < MAX_DEFERRED_STOPS {
-            known.deferred_stops.insert(instance.runtime_handle.clone());
+        if known.deferred_stop_ids.len() < MAX_DEFERRED_STOPS {
+            known
+                .deferred_stop_ids
+                .insert(instance.runtime_handle.clone());
         }
     }
 }
 
-impl Runtime for DockerEngines {
+impl Runtime for MultiEngineDockerRuntime {
     fn name(&self) -> &'static str {
         "docker"
     }
@@ -410,13 +418,14 @@ impl Runtime for DockerEngines {
                 .iter()
                 .filter(|engine| !engine.known_containers.lock().has_last_listing_failed)
                 .map(|engine| {
-                    engine.call_if_reachable(Attempt::Check, engine.runtime.check(release))
+                    engine.call_if_reachable(RuntimeOperation::Check, engine.runtime.check(release))
                 })
                 .collect();
 
             // A start tries every machine, so it is enough that one machine passes the check.
             let best_result = join_all(checks).await.into_iter().reduce(Result::or);
-            best_result.unwrap_or_else(|| Err(Attempt::Check.failed(RuntimeFault::NoMachine)))
+            best_result
+                .unwrap_or_else(|| Err(RuntimeOperation::Check.failed(RuntimeFault::NoMachine)))
         }
         .boxed()
     }
@@ -439,9 +448,12 @@ impl Runtime for DockerEngines {
         .boxed()
     }
 
-    fn start_reader<'a>(&'a self, spec: &'a ReaderSpec) -> BoxFuture<'a, Result<(), RuntimeError>> {
+    fn start_reader<'a>(
+        &'a self,
+        spec: &'a BlockReaderSpec,
+    ) -> BoxFuture<'a, Result<(), RuntimeError>> {
         async move {
-            let attempt = Attempt::Read(spec.node.clone());
+            let attempt = RuntimeOperation::Read(spec.node.clone());
             let mut fault = RuntimeFault::NoData;
             for engine in &self.engines {
                 if !engine.is_reachable() {
@@ -509,12 +521,12 @@ impl Runtime for DockerEngines {
     }
 
     fn destroy_key<'a>(&'a self, node: &'a NodeId) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        self.erase_data_or_key(Attempt::DestroyKey(node.clone()), node)
+        self.erase_data_or_key(RuntimeOperation::DestroyKey(node.clone()), node)
             .boxed()
     }
 
     fn erase<'a>(&'a self, node: &'a NodeId) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        self.erase_data_or_key(Attempt::Erase(node.clone()), node)
+        self.erase_data_or_key(RuntimeOperation::Erase(node.clone()), node)
             .boxed()
     }
 }

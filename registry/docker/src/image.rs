@@ -8,7 +8,7 @@
 
 use std::{io, os::unix::fs::MetadataExt, path::Path};
 
-use super::{Inner, engine::EngineError};
+use super::{DockerRuntimeState, engine::EngineError};
 
 /// Returns the lines that precede the image's id in the image file: the image's name and a
 /// fingerprint of the registry's release.
@@ -40,7 +40,7 @@ fn is_image_reference(name: &str) -> bool {
     !name.is_empty() && name.bytes().all(is_allowed) && !name.contains("..")
 }
 
-impl Inner {
+impl DockerRuntimeState {
     /// Returns the id of an image that an operator names.
     pub(super) async fn find_image(&self, name: &str) -> Result<String, EngineError> {
         if !is_image_reference(name) {
@@ -62,8 +62,8 @@ impl Inner {
                 .map(drop);
         }
 
-        let name = &self.options.image;
-        match recorded(&self.options.image_file, name) {
+        let name = &self.options.node_image;
+        match recorded(&self.options.image_id_file, name) {
             Some(id) if self.engine.image(&id).await?.is_some() => Ok(()),
             _ => self.image_id(name).await.map(drop),
         }
@@ -82,8 +82,8 @@ impl Inner {
 
     /// Returns the id of the image that nodes run. The first call decides it.
     pub(super) async fn wanted_image(&self) -> Result<String, EngineError> {
-        let name = &self.options.image;
-        let file = &self.options.image_file;
+        let name = &self.options.node_image;
+        let file = &self.options.image_id_file;
         let id_of_name = self.image_id(name).await;
 
         // Keep to the recorded image as long as it exists, even if the name has moved on.

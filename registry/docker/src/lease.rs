@@ -10,7 +10,7 @@ use bollard::models::VolumeCreateRequest;
 use super::{
     DockerOptions,
     container::NETWORK_LABEL,
-    engine::{Engine, EngineError},
+    engine::{DockerEngineClient, EngineError},
 };
 
 /// Label with the text of the lease.
@@ -19,13 +19,13 @@ const TEXT_LABEL: &str = "org.axolotl.lease";
 const NUMBER_LABEL: &str = "org.axolotl.lease-number";
 
 struct LeaseVolume {
-    number: u64,
+    sequence_number: u64,
     name: String,
-    text: String,
+    lease_text: String,
 }
 
 /// Returns the lease volumes of a network, oldest first.
-async fn list(engine: &Engine, network: &str) -> Result<Vec<LeaseVolume>, EngineError> {
+async fn list(engine: &DockerEngineClient, network: &str) -> Result<Vec<LeaseVolume>, EngineError> {
     let labels = vec![
         format!("{NETWORK_LABEL}={network}"),
         NUMBER_LABEL.to_owned(),
@@ -36,24 +36,30 @@ async fn list(engine: &Engine, network: &str) -> Result<Vec<LeaseVolume>, Engine
         .into_iter()
         .filter_map(|mut volume| {
             Some(LeaseVolume {
-                number: volume.labels.get(NUMBER_LABEL)?.parse().ok()?,
-                text: volume.labels.remove(TEXT_LABEL)?,
+                sequence_number: volume.labels.get(NUMBER_LABEL)?.parse().ok()?,
+                lease_text: volume.labels.remove(TEXT_LABEL)?,
                 name: volume.name,
             })
         })
         .collect();
-    leases.sort_by_key(|lease| lease.number);
+    leases.sort_by_key(|lease| lease.sequence_number);
     Ok(leases)
 }
 
 /// Returns the lease of a network.
-pub(super) async fn load(engine: &Engine, network: &str) -> Result<Option<String>, EngineError> {
-    Ok(list(engine, network).await?.pop().map(|lease| lease.text))
+pub(super) async fn load(
+    engine: &DockerEngineClient,
+    network: &str,
+) -> Result<Option<String>, EngineError> {
+    Ok(list(engine, network)
+        .await?
+        .pop()
+        .map(|lease| lease.lease_text))
 }
 
 /// Replaces the lease.
 pub(super) async fn store(
-    engine: &Engine,
+    engine: &DockerEngineClient,
     options: &DockerOptions,
     text: &str,
 ) -> Result<(), EngineError> {
@@ -61,7 +67,7 @@ pub(super) async fn store(
     let old_leases = list(engine, network).await?;
     let number = old_leases
         .last()
-        .map_or(1, |last| last.number.saturating_add(1));
+        .map_or(1, |last| last.sequence_number.saturating_add(1));
 
     let name = format!("axolotl_{}lease_{network}_{number}", options.name_prefix);
     let request = VolumeCreateRequest {

@@ -45,8 +45,8 @@ use axolotl_registry_core::instance::{
     SpawnSpec,
 };
 use axolotl_registry_runtime::{
-    Attempt, NodeFile, ReaderSpec, Runtime, RuntimeError, RuntimeFault, disk, retries::Retries,
-    settings_digest,
+    BlockReaderSpec, NodeFile, Runtime, RuntimeError, RuntimeFault, RuntimeOperation, disk,
+    retries::NodeFailureCounts, settings_digest,
 };
 use bollard::query_parameters::{
     InspectContainerOptions, KillContainerOptions, ListContainersOptions, RemoveContainerOptions,
@@ -58,10 +58,10 @@ use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
 pub use container::NETWORK_LABEL;
-use container::{Container, ContainerState, NODE_LABEL, current_containers};
-use engine::{Engine, EngineError};
-pub use engines::DockerEngines;
-use lives::ExitTracker;
+use container::{ContainerState, NODE_LABEL, NodeContainer, current_containers};
+use engine::{DockerEngineClient, EngineError};
+pub use engines::MultiEngineDockerRuntime;
+use lives::ContainerExitTracker;
 use releases::PinnedImages;
 
 /// Seconds in which a node must end after SIGTERM.
@@ -75,22 +75,22 @@ const START_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug)]
 pub struct DockerOptions {
     /// The engine's address, as in `DOCKER_HOST`.
-    pub host: String,
+    pub engine_address: String,
     /// Directory with the certificates for TLS, as in `DOCKER_CERT_PATH`. If `None`, a `tcp://`
     /// engine is reached without TLS.
-    pub certificates: Option<PathBuf>,
+    pub tls_certificate_dir: Option<PathBuf>,
     /// The engine's machine, where there are several engines: nodes are then reached at ports of
     /// the machine.
     pub machine: Option<Machine>,
     /// Name of the network, and value of the label `org.axolotl.network`.
     pub network: String,
     /// Image of nodes.
-    pub image: String,
+    pub node_image: String,
     /// File with the id of the image that nodes run. The images of upgrades are recorded beside it,
     /// in a file with the extension `pinned`.
-    pub image_file: PathBuf,
+    pub image_id_file: PathBuf,
     /// Derives the token of each node.
-    pub tokens: TokenDerivationKey,
+    pub token_derivation_key: TokenDerivationKey,
     /// Prefix of the names of containers, and of volumes after `axolotl_`.
     pub name_prefix: String,
     /// Random id of the registry's store, which marks the containers and volumes that it created.
@@ -98,34 +98,34 @@ pub struct DockerOptions {
     /// URL at which containers reach this registry.
     pub registry_url: String,
     /// First host port for libp2p.
-    pub p2p_port: u16,
+    pub first_p2p_port: u16,
     /// First host port for JSON-RPC.
-    pub rpc_port: u16,
+    pub first_rpc_port: u16,
     /// Memory limit of a container, in bytes.
-    pub memory: u64,
+    pub memory_limit_bytes: u64,
     /// CPU limit of a container.
-    pub cpus: Option<f64>,
+    pub cpu_limit: Option<f64>,
     /// Additional environment variables of nodes.
-    pub environment: Vec<(String, String)>,
+    pub extra_node_environment: Vec<(String, String)>,
     /// Files that the nodes' settings refer to. Each container gets copies in its volume.
-    pub files: Vec<NodeFile>,
+    pub node_files: Vec<NodeFile>,
 }
 
 impl DockerOptions {
     fn digest(&self) -> String {
-        settings_digest(&self.environment, &self.files)
+        settings_digest(&self.extra_node_environment, &self.node_files)
     }
 }
 
 /// The state that the runtime shares with its watcher task.
-struct Inner {
+struct DockerRuntimeState {
     options: DockerOptions,
-    engine: Engine,
+    engine: DockerEngineClient,
     pinned_images: PinnedImages,
-    exit_tracker: Mutex<ExitTracker>,
+    exit_tracker: Mutex<ContainerExitTracker>,
     /// The ids of the containers that got their tokens from this process.
     containers_with_token: Mutex<BTreeSet<String>>,
-    token_retries: Retries,
+    token_retries: NodeFailureCounts,
     /// Held while a container is created, because concurrent creations would choose the same ports.
     creation_lock: tokio::sync::Mutex<()>,
     /// Whether this process has determined the image that nodes run.
@@ -136,7 +136,7 @@ struct Inner {
 
 /// Starts nodes as containers.
 pub struct DockerRuntime {
-    inner: Arc<Inner>,
+    inner: Arc<DockerRuntimeState>,
     _watcher: AbortOnDropHandle<()>,
 }
 
@@ -144,13 +144,16 @@ impl DockerRuntime {
     /// Returns a runtime that reports what happens through `changes`. Must be called inside a tokio
     /// runtime.
     pub fn new(options: DockerOptions, changes: mpsc::Sender<RuntimeChange>) -> Self {
-        let inner = Arc::new(Inner {
-            engine: Engine::new(options.host.clone(), options.certificates.clone()),
-            pinned_images: PinnedImages::open(options.image_file.with_extension("pinned")),
+        let inner = Arc::new(DockerRuntimeState {
+            engine: DockerEngineClient::new(
+                options.engine_address.clone(),
+                options.tls_certificate_dir.clone(),
+            ),
+            pinned_images: PinnedImages::open(options.image_id_file.with_extension("pinned")),
             options,
             exit_tracker: Mutex::default(),
             containers_with_token: Mutex::default(),
-            token_retries: Retries::default(),
+            token_retries: NodeFailureCounts::default(),
             creation_lock: tokio::sync::Mutex::default(),
             has_chosen_image: AtomicBool::new(false),
             is_event_stream_broken: AtomicBool::new(false),
@@ -164,9 +167,9 @@ impl DockerRuntime {
     }
 }
 
-impl Inner {
+impl DockerRuntimeState {
     /// Returns the containers of the network, or of one of its nodes.
-    async fn containers(&self, node: Option<&NodeId>) -> Result<Vec<Container>, EngineError> {
+    async fn containers(&self, node: Option<&NodeId>) -> Result<Vec<NodeContainer>, EngineError> {
         let mut labels = vec![format!("{NETWORK_LABEL}={}", self.options.network)];
         labels.push(match node {
             Some(node) => format!("{NODE_LABEL}={node}"),
@@ -182,9 +185,9 @@ impl Inner {
             .call(|docker| async move { docker.list_containers(Some(options)).await })
             .await?;
 
-        let mut containers: Vec<Container> = listed
+        let mut containers: Vec<NodeContainer> = listed
             .into_iter()
-            .filter_map(|summary| Container::from_summary(summary, &self.options.store_id))
+            .filter_map(|summary| NodeContainer::from_summary(summary, &self.options.store_id))
             .map(|container| container.on_machine(self.options.machine.as_ref()))
             .collect();
 
@@ -205,7 +208,7 @@ impl Inner {
     /// Returns the containers of a node that may just have been stopped. Inspects those that are
     /// listed as running, because a stop can return before the engine's list or its events show the
     /// exit.
-    async fn inspected_containers(&self, node: &NodeId) -> Result<Vec<Container>, EngineError> {
+    async fn inspected_containers(&self, node: &NodeId) -> Result<Vec<NodeContainer>, EngineError> {
         let mut containers = self.containers(Some(node)).await?;
         for container in &mut containers {
             if container.state == ContainerState::Running && !self.is_running(&container.id).await?
@@ -349,7 +352,7 @@ impl Runtime for DockerRuntime {
     fn spawn<'a>(&'a self, spec: &'a SpawnSpec) -> BoxFuture<'a, Result<Instance, RuntimeError>> {
         async move {
             let started = Box::pin(self.inner.spawn(spec)).await;
-            started.map_err(|fault| Attempt::Start(spec.node.clone()).failed(fault))
+            started.map_err(|fault| RuntimeOperation::Start(spec.node.clone()).failed(fault))
         }
         .boxed()
     }
@@ -358,7 +361,7 @@ impl Runtime for DockerRuntime {
         async move {
             let found = self.inner.find_image(name).await;
             found.map_err(|error| {
-                Attempt::Release {
+                RuntimeOperation::Release {
                     name: name.to_owned(),
                 }
                 .failed(error)
@@ -370,15 +373,15 @@ impl Runtime for DockerRuntime {
     fn check<'a>(&'a self, release: Option<&'a str>) -> BoxFuture<'a, Result<(), RuntimeError>> {
         async move {
             let found = self.inner.check_image(release).await;
-            found.map_err(|error| Attempt::Check.failed(error))?;
+            found.map_err(|error| RuntimeOperation::Check.failed(error))?;
 
             // The engine does not report free space. A single engine usually has the registry's
             // volume on the same disk.
             let options = &self.inner.options;
             let is_single_engine = options.machine.is_none();
-            match options.image_file.parent().filter(|_| is_single_engine) {
+            match options.image_id_file.parent().filter(|_| is_single_engine) {
                 Some(dir) => {
-                    disk::ensure_room(dir, 0).map_err(|fault| Attempt::Check.failed(fault))
+                    disk::ensure_room(dir, 0).map_err(|fault| RuntimeOperation::Check.failed(fault))
                 }
                 None => Ok(()),
             }
@@ -391,7 +394,7 @@ impl Runtime for DockerRuntime {
             let nodes = self.inner.nodes_with_volume().await;
             nodes
                 .map(Vec::from_iter)
-                .map_err(|error| Attempt::List.failed(error))
+                .map_err(|error| RuntimeOperation::List.failed(error))
         }
         .boxed()
     }
@@ -414,10 +417,13 @@ impl Runtime for DockerRuntime {
         .boxed()
     }
 
-    fn start_reader<'a>(&'a self, spec: &'a ReaderSpec) -> BoxFuture<'a, Result<(), RuntimeError>> {
+    fn start_reader<'a>(
+        &'a self,
+        spec: &'a BlockReaderSpec,
+    ) -> BoxFuture<'a, Result<(), RuntimeError>> {
         async move {
             let started = Box::pin(readers::start(&self.inner, spec)).await;
-            started.map_err(|fault| Attempt::Read(spec.node.clone()).failed(fault))
+            started.map_err(|fault| RuntimeOperation::Read(spec.node.clone()).failed(fault))
         }
         .boxed()
     }
@@ -425,7 +431,7 @@ impl Runtime for DockerRuntime {
     fn remove_reader<'a>(&'a self, node: &'a NodeId) -> BoxFuture<'a, Result<(), RuntimeError>> {
         async move {
             let removed = readers::remove(&self.inner, node).await;
-            removed.map_err(|error| Attempt::Read(node.clone()).failed(error))
+            removed.map_err(|error| RuntimeOperation::Read(node.clone()).failed(error))
         }
         .boxed()
     }
@@ -437,7 +443,7 @@ impl Runtime for DockerRuntime {
     fn load_lease(&self) -> BoxFuture<'_, Result<Option<String>, RuntimeError>> {
         async move {
             let loaded = lease::load(&self.inner.engine, &self.inner.options.network).await;
-            loaded.map_err(|error| Attempt::Lease.failed(error))
+            loaded.map_err(|error| RuntimeOperation::Lease.failed(error))
         }
         .boxed()
     }
@@ -445,7 +451,7 @@ impl Runtime for DockerRuntime {
     fn store_lease<'a>(&'a self, text: &'a str) -> BoxFuture<'a, Result<(), RuntimeError>> {
         async move {
             let stored = lease::store(&self.inner.engine, &self.inner.options, text).await;
-            stored.map_err(|error| Attempt::Lease.failed(error))
+            stored.map_err(|error| RuntimeOperation::Lease.failed(error))
         }
         .boxed()
     }
@@ -453,7 +459,7 @@ impl Runtime for DockerRuntime {
     fn list(&self) -> BoxFuture<'_, Result<Vec<ListedInstance>, RuntimeError>> {
         async move {
             let listed = self.inner.list().await;
-            listed.map_err(|error| Attempt::List.failed(error))
+            listed.map_err(|error| RuntimeOperation::List.failed(error))
         }
         .boxed()
     }
@@ -461,7 +467,7 @@ impl Runtime for DockerRuntime {
     fn stop<'a>(&'a self, instance: &'a Instance) -> BoxFuture<'a, Result<(), RuntimeError>> {
         async move {
             let stopped = self.inner.stop(&instance.runtime_handle).await;
-            stopped.map_err(|error| Attempt::Stop(instance.node.clone()).failed(error))
+            stopped.map_err(|error| RuntimeOperation::Stop(instance.node.clone()).failed(error))
         }
         .boxed()
     }
@@ -469,7 +475,7 @@ impl Runtime for DockerRuntime {
     fn kill<'a>(&'a self, instance: &'a Instance) -> BoxFuture<'a, Result<(), RuntimeError>> {
         async move {
             let killed = self.inner.crash(&instance.runtime_handle).await;
-            killed.map_err(|error| Attempt::Kill(instance.node.clone()).failed(error))
+            killed.map_err(|error| RuntimeOperation::Kill(instance.node.clone()).failed(error))
         }
         .boxed()
     }
@@ -477,7 +483,7 @@ impl Runtime for DockerRuntime {
     fn remove<'a>(&'a self, node: &'a NodeId) -> BoxFuture<'a, Result<bool, RuntimeError>> {
         async move {
             let retired = self.inner.retire(node).await;
-            retired.map_err(|fault| Attempt::Remove(node.clone()).failed(fault))
+            retired.map_err(|fault| RuntimeOperation::Remove(node.clone()).failed(fault))
         }
         .boxed()
     }
@@ -485,7 +491,7 @@ impl Runtime for DockerRuntime {
     fn destroy_key<'a>(&'a self, node: &'a NodeId) -> BoxFuture<'a, Result<(), RuntimeError>> {
         async move {
             let emptied = self.inner.overwrite_key(node).await;
-            emptied.map_err(|fault| Attempt::DestroyKey(node.clone()).failed(fault))
+            emptied.map_err(|fault| RuntimeOperation::DestroyKey(node.clone()).failed(fault))
         }
         .boxed()
     }
@@ -493,7 +499,7 @@ impl Runtime for DockerRuntime {
     fn erase<'a>(&'a self, node: &'a NodeId) -> BoxFuture<'a, Result<(), RuntimeError>> {
         async move {
             let removed = self.inner.remove_volumes(node).await;
-            removed.map_err(|fault| Attempt::Erase(node.clone()).failed(fault))
+            removed.map_err(|fault| RuntimeOperation::Erase(node.clone()).failed(fault))
         }
         .boxed()
     }

@@ -30,7 +30,7 @@ pub(super) const SUBSCRIBED_ACTIONS: [&str; 6] = ["start", "kill", "oom", "die",
 
 /// Meaning of an event.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum LifecycleEvent {
+pub(super) enum ContainerLifecycleEvent {
     Started,
     Signalled,
     Ended(InstanceExit),
@@ -39,32 +39,32 @@ pub(super) enum LifecycleEvent {
 
 /// State of containers, derived from events in their order.
 #[derive(Debug, Default)]
-pub(super) struct ExitTracker {
+pub(super) struct ContainerExitTracker {
     /// When a signal that ends a node was sent, in nanoseconds since 1970.
     signalled_at_ns: BTreeMap<String, i64>,
-    out_of_memory: BTreeSet<String>,
+    out_of_memory_ids: BTreeSet<String>,
     /// Containers that the registry kills, and whose exit must count as a crash.
-    expected_crashes: BTreeSet<String>,
+    expected_crash_ids: BTreeSet<String>,
     /// Containers that the registry removes in order to recreate them.
-    superseded: BTreeSet<String>,
-    exits: BTreeMap<String, InstanceExit>,
+    ids_being_recreated: BTreeSet<String>,
+    exits_by_container_id: BTreeMap<String, InstanceExit>,
 }
 
-impl ExitTracker {
+impl ContainerExitTracker {
     /// Returns how a container that does not run ended, if its end was observed.
     pub(super) fn exit_of(&self, id: &str) -> Option<&InstanceExit> {
-        self.exits.get(id)
+        self.exits_by_container_id.get(id)
     }
 
     /// Lets the next end of a container count as a crash, although it is killed.
     pub(super) fn expect_crash(&mut self, id: &str) {
-        remember(&mut self.expected_crashes, id);
+        remember(&mut self.expected_crash_ids, id);
     }
 
     /// Suppresses the report of a container's removal. Unlike the other marks, this one outlasts a
     /// `start`, whose event may be late.
     pub(super) fn supersede(&mut self, id: &str) {
-        remember(&mut self.superseded, id);
+        remember(&mut self.ids_being_recreated, id);
     }
 
     /// Handles an event of a container.
@@ -74,12 +74,12 @@ impl ExitTracker {
         action: &str,
         attributes: &HashMap<String, String>,
         time_ns: i64,
-    ) -> Option<LifecycleEvent> {
+    ) -> Option<ContainerLifecycleEvent> {
         let attribute = |name: &str| attributes.get(name).map(String::as_str);
         match action {
             "start" => {
                 self.forget(id);
-                Some(LifecycleEvent::Started)
+                Some(ContainerLifecycleEvent::Started)
             }
             "kill" => {
                 if attribute("signal").is_some_and(|signal| !TERMINATING_SIGNALS.contains(&signal))
@@ -88,10 +88,10 @@ impl ExitTracker {
                 }
                 make_room(&mut self.signalled_at_ns, id);
                 self.signalled_at_ns.insert(id.to_owned(), time_ns);
-                Some(LifecycleEvent::Signalled)
+                Some(ContainerLifecycleEvent::Signalled)
             }
             "oom" => {
-                remember(&mut self.out_of_memory, id);
+                remember(&mut self.out_of_memory_ids, id);
                 None
             }
             "die" => {
@@ -100,24 +100,25 @@ impl ExitTracker {
                     .signalled_at_ns
                     .remove(id)
                     .is_some_and(|signalled_at| time_ns.saturating_sub(signalled_at) <= window_ns);
-                let is_deliberate = was_signalled && !self.expected_crashes.remove(id);
+                let is_deliberate = was_signalled && !self.expected_crash_ids.remove(id);
 
                 let exit = match attribute("exitCode") {
                     Some("0") => InstanceExit::Clean,
                     _ if is_deliberate => InstanceExit::Clean,
-                    _ if self.out_of_memory.remove(id) => {
+                    _ if self.out_of_memory_ids.remove(id) => {
                         InstanceExit::Crash(CrashCause::OutOfMemory)
                     }
                     code => InstanceExit::Crash(crash_cause(code)),
                 };
 
-                make_room(&mut self.exits, id);
-                self.exits.insert(id.to_owned(), exit.clone());
-                Some(LifecycleEvent::Ended(exit))
+                make_room(&mut self.exits_by_container_id, id);
+                self.exits_by_container_id
+                    .insert(id.to_owned(), exit.clone());
+                Some(ContainerLifecycleEvent::Ended(exit))
             }
             "destroy" => {
                 self.forget(id);
-                (!self.superseded.remove(id)).then_some(LifecycleEvent::Removed)
+                (!self.ids_being_recreated.remove(id)).then_some(ContainerLifecycleEvent::Removed)
             }
             _ => None,
         }
@@ -125,9 +126,9 @@ impl ExitTracker {
 
     fn forget(&mut self, id: &str) {
         self.signalled_at_ns.remove(id);
-        self.expected_crashes.remove(id);
-        self.out_of_memory.remove(id);
-        self.exits.remove(id);
+        self.expected_crash_ids.remove(id);
+        self.out_of_memory_ids.remove(id);
+        self.exits_by_container_id.remove(id);
     }
 }
 
@@ -165,8 +166,8 @@ mod tests {
     const SECOND: i64 = 1_000_000_000;
 
     /// What the events of one container tell; each is (seconds, action, signal or exit code).
-    fn interpret(events: &[(i64, &str, &str)]) -> Vec<LifecycleEvent> {
-        let mut tracker = ExitTracker::default();
+    fn interpret(events: &[(i64, &str, &str)]) -> Vec<ContainerLifecycleEvent> {
+        let mut tracker = ContainerExitTracker::default();
         let interpret = |(at, action, value): &(i64, &str, &str)| {
             let name = if *action == "kill" {
                 "signal"
@@ -179,17 +180,17 @@ mod tests {
         events.iter().filter_map(interpret).collect()
     }
 
-    fn signal(signal: i32) -> LifecycleEvent {
-        LifecycleEvent::Ended(InstanceExit::Crash(CrashCause::Signal { signal }))
+    fn signal(signal: i32) -> ContainerLifecycleEvent {
+        ContainerLifecycleEvent::Ended(InstanceExit::Crash(CrashCause::Signal { signal }))
     }
 
-    fn exit_code(status: i32) -> LifecycleEvent {
-        LifecycleEvent::Ended(InstanceExit::Crash(CrashCause::ExitCode { status }))
+    fn exit_code(status: i32) -> ContainerLifecycleEvent {
+        ContainerLifecycleEvent::Ended(InstanceExit::Crash(CrashCause::ExitCode { status }))
     }
 
     #[test]
     fn crash_stop_and_kill_are_distinguished() {
-        use LifecycleEvent::{Ended, Removed, Signalled, Started};
+        use ContainerLifecycleEvent::{Ended, Removed, Signalled, Started};
         let clean = Ended(InstanceExit::Clean);
         let cases = [
             (vec![(1, "die", "137")], vec![signal(9)]),
@@ -246,7 +247,7 @@ mod tests {
 
     #[test]
     fn a_kill_counts_as_a_crash_only_if_a_crash_is_expected() {
-        let mut tracker = ExitTracker::default();
+        let mut tracker = ContainerExitTracker::default();
         let attributes = |name: &str, value: &str| HashMap::from([(name.into(), value.into())]);
         for crashes in [true, false] {
             if crashes {
@@ -258,14 +259,14 @@ mod tests {
                 true => InstanceExit::Crash(CrashCause::Signal { signal: 9 }),
                 false => InstanceExit::Clean,
             };
-            assert_eq!(seen, Some(LifecycleEvent::Ended(expected)));
+            assert_eq!(seen, Some(ContainerLifecycleEvent::Ended(expected)));
             tracker.on_event("a", "start", &HashMap::new(), 3);
         }
     }
 
     #[test]
     fn the_removal_of_a_superseded_container_is_not_reported() {
-        let mut tracker = ExitTracker::default();
+        let mut tracker = ContainerExitTracker::default();
         let none = HashMap::new();
         tracker.supersede("old");
         for late in ["start", "die"] {
@@ -273,15 +274,15 @@ mod tests {
         }
         assert_eq!(
             tracker.on_event("new", "destroy", &none, 1),
-            Some(LifecycleEvent::Removed)
+            Some(ContainerLifecycleEvent::Removed)
         );
         assert_eq!(tracker.on_event("old", "destroy", &none, 1), None);
-        assert!(tracker.superseded.is_empty() && tracker.exits.is_empty());
+        assert!(tracker.ids_being_recreated.is_empty() && tracker.exits_by_container_id.is_empty());
     }
 
     #[test]
-    fn an_end_is_remembered_until_the_next_start() {
-        let mut tracker = ExitTracker::default();
+    fn a_containers_exit_status_is_remembered_until_its_next_start() {
+        let mut tracker = ContainerExitTracker::default();
         let none = HashMap::new();
         let code = HashMap::from([("exitCode".to_owned(), "3".to_owned())]);
         tracker.on_event("c", "die", &code, 0);
@@ -293,7 +294,7 @@ mod tests {
 
     #[test]
     fn the_number_of_tracked_containers_is_bounded() {
-        let mut tracker = ExitTracker::default();
+        let mut tracker = ContainerExitTracker::default();
         let none = HashMap::new();
         for i in 0..2 * MAX_REMEMBERED {
             for action in ["kill", "oom", "die", "kill", "oom"] {
@@ -301,7 +302,7 @@ mod tests {
             }
         }
         assert_eq!(tracker.signalled_at_ns.len(), MAX_REMEMBERED);
-        assert_eq!(tracker.out_of_memory.len(), MAX_REMEMBERED);
-        assert_eq!(tracker.exits.len(), MAX_REMEMBERED);
+        assert_eq!(tracker.out_of_memory_ids.len(), MAX_REMEMBERED);
+        assert_eq!(tracker.exits_by_container_id.len(), MAX_REMEMBERED);
     }
 }

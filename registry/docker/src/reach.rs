@@ -35,10 +35,10 @@ impl HostPorts {
             Some(port)
         };
         Some(Self {
-            p2p: take_free_port(options.p2p_port)?,
-            rpc: take_free_port(options.rpc_port)?,
+            p2p: take_free_port(options.first_p2p_port)?,
+            rpc: take_free_port(options.first_rpc_port)?,
             http: match options.machine {
-                Some(_) => Some(take_free_port(options.rpc_port)?),
+                Some(_) => Some(take_free_port(options.first_rpc_port)?),
                 None => None,
             },
         })
@@ -46,16 +46,16 @@ impl HostPorts {
 }
 
 /// The settings by which a container's node is reached.
-pub(super) struct NetworkSettings {
+pub(super) struct ContainerNetworkSettings {
     /// Environment of the node.
     pub(super) environment: Vec<(&'static str, String)>,
     /// The published ports, as pairs of container port and host port.
-    pub(super) port_mappings: Vec<(u16, u16)>,
+    pub(super) container_to_host_ports: Vec<(u16, u16)>,
     /// Address of the machine at which the ports are published.
     pub(super) host_ip: &'static str,
 }
 
-impl NetworkSettings {
+impl ContainerNetworkSettings {
     /// Returns the settings of a container with this name.
     pub(super) fn of(machine: Option<&Machine>, name: &str, ports: HostPorts) -> Self {
         let Some(machine) = machine else {
@@ -65,7 +65,7 @@ impl NetworkSettings {
                     ("RPC_PORT", RPC_PORT.to_string()),
                     ("ADVERTISE_ADDR", name.to_owned()),
                 ],
-                port_mappings: vec![(P2P_PORT, ports.p2p), (RPC_PORT, ports.rpc)],
+                container_to_host_ports: vec![(P2P_PORT, ports.p2p), (RPC_PORT, ports.rpc)],
                 host_ip: "127.0.0.1",
             };
         };
@@ -82,7 +82,7 @@ impl NetworkSettings {
 
         Self {
             environment,
-            port_mappings: ports.all().into_iter().map(|port| (port, port)).collect(),
+            container_to_host_ports: ports.all().into_iter().map(|port| (port, port)).collect(),
             host_ip: "0.0.0.0",
         }
     }
@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn on_a_machine_host_ports_equal_container_ports() {
+    fn on_a_configured_docker_host_a_nodes_host_ports_equal_its_container_ports() {
         let machine = Machine {
             name: "10.0.0.1".to_owned(),
             zone: "eu-1".parse().ok(),
@@ -103,9 +103,9 @@ mod tests {
             rpc: 8_550,
             http: Some(8_551),
         };
-        let reach = NetworkSettings::of(Some(&machine), "node5", ports);
+        let reach = ContainerNetworkSettings::of(Some(&machine), "node5", ports);
         assert_eq!(
-            reach.port_mappings,
+            reach.container_to_host_ports,
             [50_054, 8_550, 8_551].map(|port| (port, port))
         );
         for (name, value) in [

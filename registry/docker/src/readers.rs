@@ -4,14 +4,14 @@
 use std::collections::HashMap;
 
 use axolotl_common::NodeId;
-use axolotl_registry_runtime::{ReaderSpec, RuntimeFault};
+use axolotl_registry_runtime::{BlockReaderSpec, RuntimeFault};
 use bollard::{
     models::{ContainerCreateBody, HealthConfig, HostConfig, Mount},
     query_parameters::{CreateContainerOptions, InspectContainerOptions, RemoveContainerOptions},
 };
 
 use super::{
-    Inner,
+    DockerRuntimeState,
     container::NETWORK_LABEL,
     create::{DATA_DIR, USER_ID, data_mount},
     engine::EngineError,
@@ -19,13 +19,16 @@ use super::{
 };
 
 /// Returns the name of the container that reads the volume of a node.
-fn reader_name(inner: &Inner, node: &NodeId) -> String {
+fn reader_name(inner: &DockerRuntimeState, node: &NodeId) -> String {
     format!("{}-{node}-reader", inner.options.network)
 }
 
 /// Returns the volume with a node's data: either a volume that a registry created, or the volume of
 /// the node's container from the Compose file.
-pub(super) async fn volume(inner: &Inner, node: &NodeId) -> Result<Option<String>, EngineError> {
+pub(super) async fn volume(
+    inner: &DockerRuntimeState,
+    node: &NodeId,
+) -> Result<Option<String>, EngineError> {
     if let Some(volume) = inner.volume_of(node).await? {
         return Ok(Some(volume));
     }
@@ -52,7 +55,10 @@ pub(super) async fn volume(inner: &Inner, node: &NodeId) -> Result<Option<String
 }
 
 /// Starts the reader of a node's volume, unless it runs.
-pub(super) async fn start(inner: &Inner, spec: &ReaderSpec) -> Result<(), RuntimeFault> {
+pub(super) async fn start(
+    inner: &DockerRuntimeState,
+    spec: &BlockReaderSpec,
+) -> Result<(), RuntimeFault> {
     let options = &inner.options;
     let name = reader_name(inner, &spec.node);
     if inner.is_running(&name).await? {
@@ -63,13 +69,13 @@ pub(super) async fn start(inner: &Inner, spec: &ReaderSpec) -> Result<(), Runtim
     let volume = volume(inner, &spec.node)
         .await?
         .ok_or(RuntimeFault::NoData)?;
-    let image = match &spec.release {
+    let image = match &spec.program_or_image {
         Some(release) => inner.pinned_images.resolve(&inner.engine, release).await?,
         None => inner.wanted_image().await?,
     };
 
     let environment = spec.environment(&options.registry_url);
-    let memory = i64::try_from(options.memory).unwrap_or(i64::MAX);
+    let memory = i64::try_from(options.memory_limit_bytes).unwrap_or(i64::MAX);
     let body = ContainerCreateBody {
         image: Some(image),
         cmd: Some(spec.arguments(DATA_DIR)),
@@ -120,7 +126,7 @@ pub(super) async fn start(inner: &Inner, spec: &ReaderSpec) -> Result<(), Runtim
 }
 
 /// Removes the reader of a node's volume, running or not.
-pub(super) async fn remove(inner: &Inner, node: &NodeId) -> Result<(), EngineError> {
+pub(super) async fn remove(inner: &DockerRuntimeState, node: &NodeId) -> Result<(), EngineError> {
     let name = reader_name(inner, node);
     let options = RemoveContainerOptions {
         force: true,

@@ -13,7 +13,7 @@ use jiff::Timestamp;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::engine::{Engine, EngineError};
+use super::engine::{DockerEngineClient, EngineError};
 
 /// The maximum number of images on record. The least recently used is forgotten first. At most
 /// three are in use at a time.
@@ -51,7 +51,11 @@ impl PinnedImages {
     }
 
     /// Returns the id of the image that an operator names, and records it.
-    pub(super) async fn pin(&self, engine: &Engine, name: &str) -> Result<String, EngineError> {
+    pub(super) async fn pin(
+        &self,
+        engine: &DockerEngineClient,
+        name: &str,
+    ) -> Result<String, EngineError> {
         let image = engine.image(name).await?;
         let image = image.ok_or_else(|| EngineError::NoImage {
             image: name.to_owned(),
@@ -61,7 +65,11 @@ impl PinnedImages {
 
     /// Returns the id of the image to run for the pinned image `id`: the image itself if it exists,
     /// or else a rebuild under one of its tags.
-    pub(super) async fn resolve(&self, engine: &Engine, id: &str) -> Result<String, EngineError> {
+    pub(super) async fn resolve(
+        &self,
+        engine: &DockerEngineClient,
+        id: &str,
+    ) -> Result<String, EngineError> {
         let known = self.touch(id);
         if let Some(image) = engine.image(id).await? {
             return Ok(known.map_or_else(|| self.record(image, id), |known| known.id));

@@ -16,25 +16,25 @@ use bollard::{
 };
 
 use super::{
-    Inner,
-    container::{Container, ORIGINAL_IMAGE_LABEL},
+    DockerRuntimeState,
+    container::{NodeContainer, ORIGINAL_IMAGE_LABEL},
     engine::EngineError,
 };
 
 /// The suffix of the name of a container that is being replaced.
 const REPLACED_SUFFIX: &str = ".old";
 
-impl Inner {
+impl DockerRuntimeState {
     /// Returns the id of the container to start for a node with an external container: `external`
     /// itself, or a replacement with the image of `release`. Without a release, the image is the
     /// one that the external container originally had.
     pub(super) async fn renew(
         &self,
-        node_containers: &[Container],
-        external: &Container,
+        node_containers: &[NodeContainer],
+        external: &NodeContainer,
         release: Option<&str>,
     ) -> Result<String, EngineError> {
-        let wanted_image = match (release, &external.original_image) {
+        let wanted_image = match (release, &external.image_before_upgrade) {
             // Do not look the image up: an existing container can start even if its image is gone.
             (Some(release), _) if release == external.image_id => external.image_id.clone(),
             (Some(release), _) => self.pinned_images.resolve(&self.engine, release).await?,
@@ -48,9 +48,9 @@ impl Inner {
         };
 
         // Remove the containers that an interrupted replacement left behind.
-        let is_leftover = |other: &&Container| {
+        let is_leftover = |other: &&NodeContainer| {
             let is_from_replacement =
-                other.original_image.is_some() || other.name.ends_with(REPLACED_SUFFIX);
+                other.image_before_upgrade.is_some() || other.name.ends_with(REPLACED_SUFFIX);
             other.id != external.id && is_from_replacement
         };
         for leftover in node_containers.iter().filter(is_leftover) {
@@ -124,7 +124,7 @@ fn unless_inherited<T: PartialEq>(setting: Option<T>, of_image: Option<&T>) -> O
 fn replacement_config(
     inspected: ContainerInspectResponse,
     old_image: &ImageConfig,
-    external: &Container,
+    external: &NodeContainer,
     image: &str,
 ) -> ContainerCreateBody {
     let config = inspected.config.unwrap_or_default();
@@ -135,7 +135,7 @@ fn replacement_config(
     let image_labels = old_image.labels.clone().unwrap_or_default();
     labels.retain(|name, value| image_labels.get(name) != Some(value));
     let original = external
-        .original_image
+        .image_before_upgrade
         .as_ref()
         .unwrap_or(&external.image_id);
     labels.insert(ORIGINAL_IMAGE_LABEL.to_owned(), original.clone());
@@ -230,7 +230,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_volume_is_mounted_again_and_none_twice() {
+    fn a_recreated_container_mounts_each_of_its_volumes_exactly_once() {
         let host = HostConfig {
             binds: Some(vec!["chain_node1:/data:rw".to_owned()]),
             ..HostConfig::default()

@@ -9,8 +9,8 @@ use axolotl_registry_runtime::RuntimeFault;
 use bollard::{body_full, query_parameters::UploadToContainerOptions};
 
 use super::{
-    ContainerState, Inner,
-    container::Container,
+    ContainerState, DockerRuntimeState,
+    container::NodeContainer,
     create::{DATA_DIR, USER_ID},
     engine::EngineError,
 };
@@ -34,10 +34,13 @@ pub(super) fn archive(name: &str, content: &[u8]) -> io::Result<Vec<u8>> {
     archive.into_inner()
 }
 
-impl Inner {
+impl DockerRuntimeState {
     /// Writes the token of a node into its container, whether or not the container is running.
     pub(super) async fn install_token(&self, id: &str, node: &NodeId) -> Result<(), RuntimeFault> {
-        let token = self.options.tokens.token(TokenId::Instance(node.clone()));
+        let token = self
+            .options
+            .token_derivation_key
+            .token(TokenId::Instance(node.clone()));
         let archive = archive(TOKEN_FILE, token.reveal().as_bytes())?;
         self.upload(id, archive).await?;
 
@@ -51,7 +54,7 @@ impl Inner {
 
     /// Writes the files that the nodes' settings name into a container.
     pub(super) async fn install_files(&self, id: &str) -> Result<(), RuntimeFault> {
-        for file in &self.options.files {
+        for file in &self.options.node_files {
             self.upload(id, archive(&file.name(), &file.read()?)?)
                 .await?;
         }
@@ -76,7 +79,7 @@ impl Inner {
     }
 
     /// Installs tokens in the running external containers that have not got one from this process.
-    pub(super) async fn install_missing_tokens(&self, containers: &[Container]) {
+    pub(super) async fn install_missing_tokens(&self, containers: &[NodeContainer]) {
         for container in containers {
             let needs_token = container.state == ContainerState::Running
                 && container.origin == InstanceOrigin::External
@@ -88,8 +91,8 @@ impl Inner {
     }
 
     /// Installs the token in an external container. After a failure, the next listing tries again.
-    pub(super) async fn try_install_token(&self, container: &Container) {
-        let Container { id, node, name, .. } = container;
+    pub(super) async fn try_install_token(&self, container: &NodeContainer) {
+        let NodeContainer { id, node, name, .. } = container;
         let network = &self.options.network;
 
         // The token can win a validator's seat, so labels are not proof enough: any image can carry
@@ -100,7 +103,7 @@ impl Inner {
         }
 
         let result = self.install_token(id, node).await;
-        if let Some(error) = self.token_retries.lasting(node, &result) {
+        if let Some(error) = self.token_retries.record_attempt(node, &result) {
             tracing::warn!(%node, %error, "{node} got no token: it cannot join if it is new; retrying");
         }
     }

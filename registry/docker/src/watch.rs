@@ -16,10 +16,10 @@ use tokio::{
 };
 
 use super::{
-    ContainerState, Inner,
-    container::{Labels, NETWORK_LABEL, NODE_LABEL},
+    ContainerState, DockerRuntimeState,
+    container::{DockerLabels, NETWORK_LABEL, NODE_LABEL},
     engine::EngineError,
-    lives::{LifecycleEvent, SUBSCRIBED_ACTIONS},
+    lives::{ContainerLifecycleEvent, SUBSCRIBED_ACTIONS},
 };
 use axolotl_common::registry_api::RuntimeInfo;
 
@@ -40,27 +40,27 @@ const REPLAY_OVERLAP_NS: i64 = 5_000_000_000;
 const MAX_RECENT_EVENTS: usize = 4_096;
 
 /// Reports changes until nobody listens.
-pub(super) async fn run(inner: Arc<Inner>, changes: mpsc::Sender<RuntimeChange>) {
-    let mut watcher = Watcher {
-        inner,
+pub(super) async fn run(inner: Arc<DockerRuntimeState>, changes: mpsc::Sender<RuntimeChange>) {
+    let mut watcher = DockerEventWatcher {
+        runtime_state: inner,
         changes: changes.clone(),
-        first_event_ns: 0,
-        newest_event_ns: 0,
+        first_event_at_ns: 0,
+        newest_event_at_ns: 0,
         recent_events: RecentEvents::default(),
-        backoff: MIN_BACKOFF,
+        reconnect_backoff: MIN_BACKOFF,
     };
 
     let follow = async {
         loop {
             let error = watcher.follow().await;
             watcher
-                .inner
+                .runtime_state
                 .is_event_stream_broken
                 .store(true, Ordering::Relaxed);
-            let pause = watcher.backoff;
+            let pause = watcher.reconnect_backoff;
             tracing::debug!(%error, "retrying the Docker engine in {pause:?}");
             sleep(pause).await;
-            watcher.backoff = MAX_BACKOFF.min(pause * 2);
+            watcher.reconnect_backoff = MAX_BACKOFF.min(pause * 2);
         }
     };
 
@@ -70,16 +70,16 @@ pub(super) async fn run(inner: Arc<Inner>, changes: mpsc::Sender<RuntimeChange>)
     }
 }
 
-struct Watcher {
-    inner: Arc<Inner>,
+struct DockerEventWatcher {
+    runtime_state: Arc<DockerRuntimeState>,
     changes: mpsc::Sender<RuntimeChange>,
     /// Time of the first event that was handled, in nanoseconds since 1970. Earlier events are
     /// ignored: they may belong to another chain under the same names.
-    first_event_ns: i64,
+    first_event_at_ns: i64,
     /// Time of the newest event that was handled, or 0 if no past events are to be requested.
-    newest_event_ns: i64,
+    newest_event_at_ns: i64,
     recent_events: RecentEvents,
-    backoff: Duration,
+    reconnect_backoff: Duration,
 }
 
 /// The recently handled events, as (time, container id, action). The engine sends them again after
@@ -111,7 +111,7 @@ fn missed_since(first_event_ns: i64, newest_event_ns: i64) -> Option<i64> {
     (newest_event_ns > 0).then(|| first_event_ns.max(newest_event_ns - REPLAY_OVERLAP_NS))
 }
 
-impl Watcher {
+impl DockerEventWatcher {
     /// Follows one connection until it breaks.
     async fn follow(&mut self) -> EngineError {
         match self.stream_events().await {
@@ -122,14 +122,14 @@ impl Watcher {
 
     async fn stream_events(&mut self) -> Result<(), EngineError> {
         self.probe().await?;
-        let client = self.inner.engine.client().await?;
+        let client = self.runtime_state.engine.client().await?;
 
         let filters = [
             ("type", vec!["container".to_owned()]),
             (
                 "label",
                 vec![
-                    format!("{NETWORK_LABEL}={}", self.inner.options.network),
+                    format!("{NETWORK_LABEL}={}", self.runtime_state.options.network),
                     NODE_LABEL.to_owned(),
                 ],
             ),
@@ -137,7 +137,7 @@ impl Watcher {
         ];
         let options = EventsOptions {
             // After a short break of the connection the engine still has the missed events.
-            since: missed_since(self.first_event_ns, self.newest_event_ns).map(|since| {
+            since: missed_since(self.first_event_at_ns, self.newest_event_at_ns).map(|since| {
                 let seconds = since / 1_000_000_000;
                 let nanos = since % 1_000_000_000;
                 format!("{seconds}.{nanos:09}")
@@ -156,9 +156,9 @@ impl Watcher {
                     Some(Ok(event)) => self.on_event(event).await,
                     Some(Err(error)) => {
                         // An event that cannot be read must not be requested again and again.
-                        let error = self.inner.engine.explain(error);
+                        let error = self.runtime_state.engine.explain(error);
                         if matches!(error, EngineError::Strange(_)) {
-                            self.newest_event_ns = 0;
+                            self.newest_event_at_ns = 0;
                         }
                         return Err(error);
                     }
@@ -166,8 +166,8 @@ impl Watcher {
                 },
                 () = &mut relist_timer, if !has_requested_listing => {
                     has_requested_listing = true;
-                    self.backoff = MIN_BACKOFF;
-                    self.inner.is_event_stream_broken.store(false, Ordering::Relaxed);
+                    self.reconnect_backoff = MIN_BACKOFF;
+                    self.runtime_state.is_event_stream_broken.store(false, Ordering::Relaxed);
                     self.report(RuntimeChange::Relist).await;
                 }
                 _ = probe.tick() => self.probe().await?,
@@ -176,7 +176,7 @@ impl Watcher {
     }
 
     async fn probe(&self) -> Result<(), EngineError> {
-        let engine = &self.inner.engine;
+        let engine = &self.runtime_state.engine;
         engine
             .call_within(PROBE_TIMEOUT, |docker| async move { docker.ping().await })
             .await
@@ -193,7 +193,7 @@ impl Watcher {
         let time_ns = event.time_nano.unwrap_or(0);
         let actor = event.actor.unwrap_or_default();
         let attributes = actor.attributes.unwrap_or_default();
-        let labels = Labels::new(&attributes, &self.inner.options.store_id);
+        let labels = DockerLabels::new(&attributes, &self.runtime_state.options.store_id);
         let (Some(id), Some(action), Some(node)) = (actor.id, event.action, labels.node()) else {
             return;
         };
@@ -201,21 +201,21 @@ impl Watcher {
         if !self.recent_events.is_new(time_ns, &id, &action) {
             return;
         }
-        if self.first_event_ns == 0 {
-            self.first_event_ns = time_ns;
+        if self.first_event_at_ns == 0 {
+            self.first_event_at_ns = time_ns;
         }
-        self.newest_event_ns = self.newest_event_ns.max(time_ns);
+        self.newest_event_at_ns = self.newest_event_at_ns.max(time_ns);
 
-        let seen = self
-            .inner
-            .exit_tracker
-            .lock()
-            .on_event(&id, &action, &attributes, time_ns);
+        let seen =
+            self.runtime_state
+                .exit_tracker
+                .lock()
+                .on_event(&id, &action, &attributes, time_ns);
         tracing::debug!(%node, action, container = id, change = ?seen, "an event of the engine");
 
         let change = match seen {
             None => return,
-            Some(LifecycleEvent::Started) => {
+            Some(ContainerLifecycleEvent::Started) => {
                 let name = attributes.get("name").cloned().unwrap_or_default();
                 let listed = self.on_started(&id).await;
                 RuntimeChange::Started(listed.unwrap_or_else(|| ListedInstance {
@@ -225,22 +225,22 @@ impl Watcher {
                         runtime_info: RuntimeInfo::Docker { container: name },
                         runtime_handle: id,
                         public_rpc_url: None,
-                        machine: self.inner.options.machine.clone(),
+                        machine: self.runtime_state.options.machine.clone(),
                     },
                     created_by: labels.origin(),
                     exit: None,
                 }))
             }
-            Some(LifecycleEvent::Signalled) => RuntimeChange::Signalled {
+            Some(ContainerLifecycleEvent::Signalled) => RuntimeChange::Signalled {
                 node,
                 runtime_handle: id,
             },
-            Some(LifecycleEvent::Ended(exit)) => RuntimeChange::Ended {
+            Some(ContainerLifecycleEvent::Ended(exit)) => RuntimeChange::Ended {
                 node,
                 runtime_handle: id,
                 exit,
             },
-            Some(LifecycleEvent::Removed) => RuntimeChange::Removed {
+            Some(ContainerLifecycleEvent::Removed) => RuntimeChange::Removed {
                 node,
                 runtime_handle: id,
             },
@@ -251,12 +251,12 @@ impl Watcher {
     /// Installs the token in a container that has started, if necessary. Returns the container's
     /// instance with its ports, which events do not contain.
     async fn on_started(&self, id: &str) -> Option<ListedInstance> {
-        let containers = self.inner.containers(None).await.ok()?;
+        let containers = self.runtime_state.containers(None).await.ok()?;
         let container = containers.into_iter().find(|c| c.id == id)?;
 
         // The registry's own containers get their token before they start.
         if container.origin == InstanceOrigin::External {
-            self.inner.try_install_token(&container).await;
+            self.runtime_state.try_install_token(&container).await;
         }
 
         // If the container has already exited, return `None`: the caller then reports the start
@@ -270,7 +270,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn events_before_the_first_handled_one_are_not_requested() {
+    fn a_replay_of_missed_docker_events_never_starts_before_the_first_handled_event() {
         assert_eq!(missed_since(0, 0), None);
         let first = 7 * REPLAY_OVERLAP_NS;
         for (last, since) in [(0, first), (1, first), (REPLAY_OVERLAP_NS + 1, first + 1)] {
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_counts_once_in_whatever_order_it_comes() {
+    fn a_docker_event_is_handled_once_even_if_it_is_repeated_or_out_of_order() {
         let mut recent_events = RecentEvents::default();
         // Three that are stopped at once, the first one reported last; then a break, and all come
         // again.

@@ -9,7 +9,7 @@ use k8s_openapi::ByteString;
 
 use super::{
     KubernetesOptions, KubernetesRuntime,
-    cluster::{Cluster, ClusterError, SECRETS},
+    cluster::{KubernetesApiError, KubernetesClient, SECRETS},
 };
 
 /// The files of a back-up, by name.
@@ -22,7 +22,7 @@ impl KubernetesRuntime {
         files: &'a BackupFiles,
     ) -> BoxFuture<'a, Result<(), RuntimeFault>> {
         async move {
-            let cluster = &self.inner.cluster;
+            let cluster = &self.inner.api_client;
             let options = &self.inner.options;
             let secret = options.backup(files);
 
@@ -34,7 +34,7 @@ impl KubernetesRuntime {
                 written => written,
             };
             written
-                .inspect_err(|error| self.inner.note(error))
+                .inspect_err(|error| self.inner.recheck_rights_if_forbidden(error))
                 .map(drop)
                 .map_err(RuntimeFault::from)
         }
@@ -53,10 +53,15 @@ pub fn read_backup(
     async move { fetch_backup(options).await.map_err(RuntimeFault::from) }.boxed()
 }
 
-async fn fetch_backup(options: &KubernetesOptions) -> Result<Option<BackupFiles>, ClusterError> {
-    let cluster = Cluster::connect(options.api.as_deref(), options.namespace.as_deref())?;
+async fn fetch_backup(
+    options: &KubernetesOptions,
+) -> Result<Option<BackupFiles>, KubernetesApiError> {
+    let cluster = KubernetesClient::connect(
+        options.unauthenticated_api_url.as_deref(),
+        options.namespace.as_deref(),
+    )?;
     let secret = match cluster.secret(&options.backup_name()).await {
-        Err(ClusterError::Forbidden { .. }) => return Ok(None),
+        Err(KubernetesApiError::Forbidden { .. }) => return Ok(None),
         found => found?,
     };
 

@@ -9,7 +9,8 @@ use k8s_openapi::{
 };
 
 use super::observe::{
-    Process, claimant, generation, instance, is_deleted, is_retired, node, process, start_fault,
+    PodProcessState, generation, instance, is_deleted, is_retired, node_of_claim, node_of_pod,
+    process_state, start_fault,
 };
 
 const CODE: &str = "kubernetes_pod_blocked";
@@ -29,13 +30,17 @@ const WAITING_REASONS: [&str; 8] = [
 const SCHEDULING_TIMEOUT: SignedDuration = SignedDuration::from_secs(30);
 
 /// Returns why a pod does not start.
-pub(super) fn fault(pod: &Pod, claims: &[PersistentVolumeClaim], now: Timestamp) -> Option<Notice> {
+pub(super) fn blocking_fault(
+    pod: &Pod,
+    claims: &[PersistentVolumeClaim],
+    now: Timestamp,
+) -> Option<Notice> {
     waiting_fault(pod).or_else(|| scheduling_fault(pod, claims, now))
 }
 
 /// Returns the report of a pod's fault, or of its absence.
-pub(super) fn report(pod: &Pod, fault: Option<Notice>) -> Option<RuntimeChange> {
-    let node = node(pod).filter(|_| !is_retired(pod) && !is_deleted(pod))?;
+pub(super) fn blocked_report(pod: &Pod, fault: Option<Notice>) -> Option<RuntimeChange> {
+    let node = node_of_pod(pod).filter(|_| !is_retired(pod) && !is_deleted(pod))?;
     let runtime_handle = instance(pod, node.clone()).runtime_handle;
     Some(RuntimeChange::Blocked {
         node,
@@ -46,10 +51,11 @@ pub(super) fn report(pod: &Pod, fault: Option<Notice>) -> Option<RuntimeChange> 
 
 /// Returns the change to report for an update of a starting pod. Unschedulable pods are left to
 /// listings, because judging them takes their volume claims.
-pub(super) fn change(before: Option<&Pod>, pod: &Pod) -> Option<RuntimeChange> {
+pub(super) fn change_on_update(before: Option<&Pod>, pod: &Pod) -> Option<RuntimeChange> {
     let is_scheduled = pod.spec.as_ref()?.node_name.is_some();
-    let was_starting = before.is_none_or(|before| process(before) == Process::Awaited);
-    report(pod, waiting_fault(pod)).filter(|_| is_scheduled && was_starting)
+    let was_starting =
+        before.is_none_or(|before| process_state(before) == PodProcessState::Awaited);
+    blocked_report(pod, waiting_fault(pod)).filter(|_| is_scheduled && was_starting)
 }
 
 /// Returns the fault of a container that waits for one of the [`WAITING_REASONS`]. Injected
@@ -58,7 +64,7 @@ fn waiting_fault(pod: &Pod) -> Option<Notice> {
     let status = pod
         .status
         .as_ref()
-        .filter(|_| process(pod) == Process::Awaited)?;
+        .filter(|_| process_state(pod) == PodProcessState::Awaited)?;
     let containers = status
         .init_container_statuses
         .iter()
@@ -83,7 +89,9 @@ fn scheduling_fault(pod: &Pod, claims: &[PersistentVolumeClaim], now: Timestamp)
         .flatten()
         .find(|condition| condition.type_ == "PodScheduled" && condition.status == "False")?;
     let created_at = pod.metadata.creation_timestamp.as_ref()?.0;
-    let claim = claims.iter().find(|claim| claimant(claim) == node(pod))?;
+    let claim = claims
+        .iter()
+        .find(|claim| node_of_claim(claim) == node_of_pod(pod))?;
 
     // The volume of an earlier pod may be tied to a drained machine, and then a replacement does
     // help.

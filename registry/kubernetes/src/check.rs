@@ -11,7 +11,8 @@ use serde_json::Value;
 use super::{
     KubernetesOptions,
     cluster::{
-        BUDGETS, CLAIMS, Cluster, ClusterError, EVENTS, PODS, Resource, SECRETS, Verb, core, named,
+        ApiResourceType, BUDGETS, CLAIMS, EVENTS, KubernetesApiError, KubernetesClient, PODS,
+        RbacVerb, SECRETS, core, format_permissions,
     },
     volumes::new_claim,
 };
@@ -28,9 +29,9 @@ enum CheckStatus {
 
 /// What was found in a cluster, line by line.
 #[derive(Debug, Default)]
-pub struct Report(Vec<(CheckStatus, String)>);
+pub struct ClusterCheckReport(Vec<(CheckStatus, String)>);
 
-impl Report {
+impl ClusterCheckReport {
     /// Returns whether a chain can be started.
     pub fn is_complete(&self) -> bool {
         self.0
@@ -43,7 +44,7 @@ impl Report {
     }
 
     /// Adds a line that says whether the API server accepted an object in a dry run.
-    fn add_dry_run(&mut self, subject: &str, answer: Result<(), ClusterError>) {
+    fn add_dry_run(&mut self, subject: &str, answer: Result<(), KubernetesApiError>) {
         match answer {
             Err(error) => {
                 self.add(CheckStatus::Missing, format!("{subject}: {error}"));
@@ -53,7 +54,7 @@ impl Report {
     }
 }
 
-impl fmt::Display for Report {
+impl fmt::Display for ClusterCheckReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (status, line) in &self.0 {
             let status = match status {
@@ -72,13 +73,18 @@ impl fmt::Display for Report {
 ///
 /// # Errors
 /// When no API server answers.
-pub fn check(options: &KubernetesOptions) -> BoxFuture<'_, Result<Report, RuntimeFault>> {
+pub fn check(
+    options: &KubernetesOptions,
+) -> BoxFuture<'_, Result<ClusterCheckReport, RuntimeFault>> {
     async move { examine(options).await.map_err(RuntimeFault::from) }.boxed()
 }
 
-async fn examine(options: &KubernetesOptions) -> Result<Report, ClusterError> {
-    let cluster = Cluster::connect(options.api.as_deref(), options.namespace.as_deref())?;
-    let mut report = Report::default();
+async fn examine(options: &KubernetesOptions) -> Result<ClusterCheckReport, KubernetesApiError> {
+    let cluster = KubernetesClient::connect(
+        options.unauthenticated_api_url.as_deref(),
+        options.namespace.as_deref(),
+    )?;
+    let mut report = ClusterCheckReport::default();
 
     let version = cluster.read(core("version"), "/version").await?;
     let version = version["gitVersion"]
@@ -97,14 +103,16 @@ async fn examine(options: &KubernetesOptions) -> Result<Report, ClusterError> {
     } else {
         report.add(
             CheckStatus::Missing,
-            format!("the Role lacks {}", named(&missing)),
+            format!("the Role lacks {}", format_permissions(&missing)),
         );
     }
-    if !cluster.may(Verb::Create, EVENTS).await? {
+    if !cluster.may(RbacVerb::Create, EVENTS).await? {
         let line = "the Role lacks create on events: kubectl describe will not show why a node was replaced";
         report.add(CheckStatus::Unknown, line);
     }
-    if options.storage_limit.is_some() && !cluster.may(Verb::Patch, CLAIMS).await? {
+    if options.volume_expansion_limit_bytes.is_some()
+        && !cluster.may(RbacVerb::Patch, CLAIMS).await?
+    {
         let line =
             "the Role lacks patch on persistentvolumeclaims, which KUBERNETES_STORAGE_LIMIT needs";
         report.add(CheckStatus::Missing, line);
@@ -129,10 +137,10 @@ async fn examine(options: &KubernetesOptions) -> Result<Report, ClusterError> {
     }
     if let Some(version) = policy_version {
         let budget = options.budget(version, 3);
-        let budgets = Resource { version, ..BUDGETS };
+        let budgets = ApiResourceType { version, ..BUDGETS };
         report.add_dry_run(
             "PodDisruptionBudget",
-            cluster.try_create(budgets, &budget).await,
+            cluster.dry_run_create(budgets, &budget).await,
         );
     }
     Ok(report)
@@ -141,10 +149,10 @@ async fn examine(options: &KubernetesOptions) -> Result<Report, ClusterError> {
 /// Dry-runs the objects of one more node, which applies quotas and admission policies. Returns the
 /// answer for each.
 pub(super) async fn try_node(
-    cluster: &Cluster,
+    cluster: &KubernetesClient,
     options: &KubernetesOptions,
     release: Option<&str>,
-) -> Vec<(&'static str, Result<(), ClusterError>)> {
+) -> Vec<(&'static str, Result<(), KubernetesApiError>)> {
     let spec = SpawnSpec {
         node: NodeId::numbered(1),
         node_number: 1,
@@ -174,16 +182,20 @@ pub(super) async fn try_node(
         ("Pod", PODS, options.pod(&spec, "check", "check")),
     ];
     let dry_runs = objects.map(|(subject, resource, object)| async move {
-        (subject, cluster.try_create(resource, &object).await)
+        (subject, cluster.dry_run_create(resource, &object).await)
     });
     join_all(dry_runs).await
 }
 
 /// Reports whether the storage class exists. Storage classes are cluster-scoped, so the
 /// ServiceAccount of a namespace usually cannot read them.
-async fn check_storage_class(cluster: &Cluster, options: &KubernetesOptions, report: &mut Report) {
-    let classes = Resource {
-        group: "storage.k8s.io",
+async fn check_storage_class(
+    cluster: &KubernetesClient,
+    options: &KubernetesOptions,
+    report: &mut ClusterCheckReport,
+) {
+    let classes = ApiResourceType {
+        api_group: "storage.k8s.io",
         ..core("storageclasses")
     };
     let path = "/apis/storage.k8s.io/v1/storageclasses";
@@ -215,7 +227,7 @@ async fn check_storage_class(cluster: &Cluster, options: &KubernetesOptions, rep
                 ),
             }
         }
-        (Err(ClusterError::Forbidden { .. }), _) => report.add(
+        (Err(KubernetesApiError::Forbidden { .. }), _) => report.add(
             CheckStatus::Unknown,
             "storage class: not readable by this ServiceAccount (optional); check with `kubectl get storageclasses`",
         ),
@@ -226,8 +238,12 @@ async fn check_storage_class(cluster: &Cluster, options: &KubernetesOptions, rep
 }
 
 /// Reports a storage class that cannot expand volumes although the settings ask for that.
-fn check_volume_expansion(class: &Value, options: &KubernetesOptions, report: &mut Report) {
-    if options.storage_limit.is_some() && class["allowVolumeExpansion"] != true {
+fn check_volume_expansion(
+    class: &Value,
+    options: &KubernetesOptions,
+    report: &mut ClusterCheckReport,
+) {
+    if options.volume_expansion_limit_bytes.is_some() && class["allowVolumeExpansion"] != true {
         let line =
             "the storage class lacks allowVolumeExpansion, which KUBERNETES_STORAGE_LIMIT needs";
         report.add(CheckStatus::Missing, line);

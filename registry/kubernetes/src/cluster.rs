@@ -19,7 +19,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// What is done to objects: the verbs of a Role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, IntoStaticStr)]
 #[strum(serialize_all = "lowercase")]
-pub(super) enum Verb {
+pub(super) enum RbacVerb {
     Get,
     List,
     Watch,
@@ -29,7 +29,7 @@ pub(super) enum Verb {
     Delete,
 }
 
-impl Verb {
+impl RbacVerb {
     pub(super) fn as_str(self) -> &'static str {
         self.into()
     }
@@ -37,51 +37,51 @@ impl Verb {
 
 /// A resource type of the Kubernetes API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Resource {
+pub(super) struct ApiResourceType {
     /// API group; empty for the core group.
-    pub(super) group: &'static str,
+    pub(super) api_group: &'static str,
     pub(super) version: &'static str,
-    pub(super) plural: &'static str,
+    pub(super) plural_name: &'static str,
     /// The subresource, which has permissions of its own; empty for the object itself.
-    pub(super) part: &'static str,
+    pub(super) subresource: &'static str,
 }
 
 /// Returns a resource type of the core API group.
-pub(super) const fn core(plural: &'static str) -> Resource {
-    Resource {
-        group: "",
+pub(super) const fn core(plural: &'static str) -> ApiResourceType {
+    ApiResourceType {
+        api_group: "",
         version: "v1",
-        plural,
-        part: "",
+        plural_name: plural,
+        subresource: "",
     }
 }
 
-pub(super) const PODS: Resource = core("pods");
-pub(super) const EVICTIONS: Resource = Resource {
-    part: "eviction",
+pub(super) const PODS: ApiResourceType = core("pods");
+pub(super) const EVICTIONS: ApiResourceType = ApiResourceType {
+    subresource: "eviction",
     ..PODS
 };
-pub(super) const CLAIMS: Resource = core("persistentvolumeclaims");
-pub(super) const CONFIG_MAPS: Resource = core("configmaps");
-pub(super) const SECRETS: Resource = core("secrets");
-pub(super) const EVENTS: Resource = core("events");
-pub(super) const LEASES: Resource = Resource {
-    group: "coordination.k8s.io",
+pub(super) const CLAIMS: ApiResourceType = core("persistentvolumeclaims");
+pub(super) const CONFIG_MAPS: ApiResourceType = core("configmaps");
+pub(super) const SECRETS: ApiResourceType = core("secrets");
+pub(super) const EVENTS: ApiResourceType = core("events");
+pub(super) const LEASES: ApiResourceType = ApiResourceType {
+    api_group: "coordination.k8s.io",
     ..core("leases")
 };
-pub(super) const BUDGETS: Resource = Resource {
-    group: "policy",
+pub(super) const BUDGETS: ApiResourceType = ApiResourceType {
+    api_group: "policy",
     ..core("poddisruptionbudgets")
 };
 
-impl fmt::Display for Resource {
+impl fmt::Display for ApiResourceType {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.plural)?;
-        if !self.part.is_empty() {
-            write!(f, "/{}", self.part)?;
+        f.write_str(self.plural_name)?;
+        if !self.subresource.is_empty() {
+            write!(f, "/{}", self.subresource)?;
         }
-        if !self.group.is_empty() {
-            write!(f, " ({})", self.group)?;
+        if !self.api_group.is_empty() {
+            write!(f, " ({})", self.api_group)?;
         }
         Ok(())
     }
@@ -90,7 +90,7 @@ impl fmt::Display for Resource {
 /// Why a call to the API server failed.
 #[derive(Debug, thiserror::Error, IntoStaticStr)]
 #[strum(serialize_all = "snake_case", prefix = "kubernetes_")]
-pub(super) enum ClusterError {
+pub(super) enum KubernetesApiError {
     /// There is no ServiceAccount, and no address was given.
     #[error(
         "no Kubernetes ServiceAccount found ({cause}); run the registry in a pod, or set KUBERNETES_API_URL"
@@ -102,8 +102,8 @@ pub(super) enum ClusterError {
     /// The Role, a quota or an admission policy forbids the call; only the message says which.
     #[error("the API server refused to {} {resource}: {message}", verb.as_str())]
     Forbidden {
-        verb: Verb,
-        resource: Resource,
+        verb: RbacVerb,
+        resource: ApiResourceType,
         message: String,
     },
     /// The owner of the pods is being deleted, so the garbage collector would delete a new pod too.
@@ -114,21 +114,30 @@ pub(super) enum ClusterError {
     /// The Role lacks several verbs, as the API server says when it is asked.
     #[error(
         "the registry's Role in namespace {namespace} lacks {}; grant these permissions so that nodes can start",
-        named(missing)
+        format_permissions(missing)
     )]
     RoleIncomplete {
         namespace: String,
-        missing: Vec<(Verb, Resource)>,
+        missing: Vec<(RbacVerb, ApiResourceType)>,
     },
     /// The object does not exist.
     #[error("{resource} {name} not found")]
-    Missing { resource: Resource, name: String },
+    Missing {
+        resource: ApiResourceType,
+        name: String,
+    },
     /// An object of this name exists.
     #[error("{resource} {name} already exists")]
-    Exists { resource: Resource, name: String },
+    Exists {
+        resource: ApiResourceType,
+        name: String,
+    },
     /// Another client changed the object in between.
     #[error("{resource} {name} was changed by another client")]
-    Conflict { resource: Resource, name: String },
+    Conflict {
+        resource: ApiResourceType,
+        name: String,
+    },
     /// A disruption budget allows no eviction now.
     #[error("the PodDisruptionBudget currently allows no eviction")]
     BudgetUsedUp,
@@ -150,8 +159,8 @@ pub(super) enum ClusterError {
     /// The API server refused the call.
     #[error("the API server refused to {} {resource} ({status}): {message}", verb.as_str())]
     Refused {
-        verb: Verb,
-        resource: Resource,
+        verb: RbacVerb,
+        resource: ApiResourceType,
         status: u16,
         message: String,
     },
@@ -167,25 +176,26 @@ pub(super) enum ClusterError {
 }
 
 /// Formats permissions for people: `create on pods, delete on secrets`.
-pub(super) fn named(rights: &[(Verb, Resource)]) -> String {
-    let name = |(verb, resource): &(Verb, Resource)| format!("{} on {resource}", verb.as_str());
+pub(super) fn format_permissions(rights: &[(RbacVerb, ApiResourceType)]) -> String {
+    let name =
+        |(verb, resource): &(RbacVerb, ApiResourceType)| format!("{} on {resource}", verb.as_str());
     rights.iter().map(name).collect::<Vec<_>>().join(", ")
 }
 
-impl ClusterError {
+impl KubernetesApiError {
     pub(super) fn is_missing(&self) -> bool {
         matches!(self, Self::Missing { .. })
     }
 
-    pub(super) fn is_taken(&self) -> bool {
+    pub(super) fn is_already_exists(&self) -> bool {
         matches!(self, Self::Exists { .. })
     }
 }
 
-impl From<ClusterError> for RuntimeFault {
-    fn from(error: ClusterError) -> Self {
+impl From<KubernetesApiError> for RuntimeFault {
+    fn from(error: KubernetesApiError) -> Self {
         match error {
-            ClusterError::NodeFile(fault) => fault,
+            KubernetesApiError::NodeFile(fault) => fault,
             error => Self::Engine {
                 code: (&error).into(),
                 detail: error.to_string(),
@@ -210,18 +220,18 @@ pub(super) struct ListedAt {
 
 /// A client for one namespace of a cluster.
 #[derive(Clone)]
-pub(super) struct Cluster {
+pub(super) struct KubernetesClient {
     client: Client,
     namespace: String,
 }
 
-impl Cluster {
+impl KubernetesClient {
     /// Creates a client for `namespace`, which defaults to that of this process's ServiceAccount.
     /// Must be called inside a tokio runtime.
     pub(super) fn connect(
         api: Option<&str>,
         namespace: Option<&str>,
-    ) -> Result<Self, ClusterError> {
+    ) -> Result<Self, KubernetesApiError> {
         // rustls picks a crypto provider by itself only if exactly one is linked. An error means
         // that a provider is already installed.
         #[allow(
@@ -230,7 +240,7 @@ impl Cluster {
         )]
         let _ = rustls::crypto::ring::default_provider().install_default();
 
-        let no_account = |cause: String| ClusterError::NoAccount { cause };
+        let no_account = |cause: String| KubernetesApiError::NoAccount { cause };
         let mut config = match api {
             None => Config::incluster().map_err(|error| no_account(error.to_string()))?,
             Some(url) => Config::new(
@@ -258,17 +268,17 @@ impl Cluster {
     /// Lists the objects with these labels.
     pub(super) async fn list<T: DeserializeOwned>(
         &self,
-        resource: Resource,
+        resource: ApiResourceType,
         labels: &str,
-    ) -> Result<Listed<T>, ClusterError> {
+    ) -> Result<Listed<T>, KubernetesApiError> {
         // Percent-encode the characters of the selector that have a meaning in a URL.
         let labels = labels.replace('=', "%3D").replace(',', "%2C");
         let query = format!("?labelSelector={labels}");
-        self.call(Verb::List, resource, "", &query, None).await
+        self.call(RbacVerb::List, resource, "", &query, None).await
     }
 
-    pub(super) async fn pod(&self, name: &str) -> Result<Option<Pod>, ClusterError> {
-        match self.call(Verb::Get, PODS, name, "", None).await {
+    pub(super) async fn pod(&self, name: &str) -> Result<Option<Pod>, KubernetesApiError> {
+        match self.call(RbacVerb::Get, PODS, name, "", None).await {
             Err(error) if error.is_missing() => Ok(None),
             found => found.map(Some),
         }
@@ -277,44 +287,48 @@ impl Cluster {
     pub(super) async fn claim(
         &self,
         name: &str,
-    ) -> Result<Option<PersistentVolumeClaim>, ClusterError> {
-        match self.call(Verb::Get, CLAIMS, name, "", None).await {
+    ) -> Result<Option<PersistentVolumeClaim>, KubernetesApiError> {
+        match self.call(RbacVerb::Get, CLAIMS, name, "", None).await {
             Err(error) if error.is_missing() => Ok(None),
             found => found.map(Some),
         }
     }
 
-    pub(super) async fn secret(&self, name: &str) -> Result<Option<Secret>, ClusterError> {
-        match self.call(Verb::Get, SECRETS, name, "", None).await {
+    pub(super) async fn secret(&self, name: &str) -> Result<Option<Secret>, KubernetesApiError> {
+        match self.call(RbacVerb::Get, SECRETS, name, "", None).await {
             Err(error) if error.is_missing() => Ok(None),
             found => found.map(Some),
         }
     }
 
-    pub(super) async fn get(&self, resource: Resource, name: &str) -> Result<Value, ClusterError> {
-        self.call(Verb::Get, resource, name, "", None).await
+    pub(super) async fn get(
+        &self,
+        resource: ApiResourceType,
+        name: &str,
+    ) -> Result<Value, KubernetesApiError> {
+        self.call(RbacVerb::Get, resource, name, "", None).await
     }
 
     pub(super) async fn create(
         &self,
-        resource: Resource,
+        resource: ApiResourceType,
         object: &Value,
-    ) -> Result<Value, ClusterError> {
-        self.call(Verb::Create, resource, "", "", Some(object))
+    ) -> Result<Value, KubernetesApiError> {
+        self.call(RbacVerb::Create, resource, "", "", Some(object))
             .await
     }
 
     /// Has the API server check an object in a dry run, without creating it.
-    pub(super) async fn try_create(
+    pub(super) async fn dry_run_create(
         &self,
-        resource: Resource,
+        resource: ApiResourceType,
         object: &Value,
-    ) -> Result<(), ClusterError> {
-        let tried = self.call::<Value>(Verb::Create, resource, "", "?dryRun=All", Some(object));
+    ) -> Result<(), KubernetesApiError> {
+        let tried = self.call::<Value>(RbacVerb::Create, resource, "", "?dryRun=All", Some(object));
         match tried.await {
             // The API server checks for a name conflict after admission, so the object was
             // admitted.
-            Err(error) if error.is_taken() => Ok(()),
+            Err(error) if error.is_already_exists() => Ok(()),
             tried => tried.map(drop),
         }
     }
@@ -323,34 +337,34 @@ impl Cluster {
     /// has changed the object since that version.
     pub(super) async fn update(
         &self,
-        resource: Resource,
+        resource: ApiResourceType,
         name: &str,
         object: &Value,
-    ) -> Result<Value, ClusterError> {
-        self.call(Verb::Update, resource, name, "", Some(object))
+    ) -> Result<Value, KubernetesApiError> {
+        self.call(RbacVerb::Update, resource, name, "", Some(object))
             .await
     }
 
     /// Changes the fields of an object that `change` names.
     pub(super) async fn patch(
         &self,
-        resource: Resource,
+        resource: ApiResourceType,
         name: &str,
         change: &Value,
-    ) -> Result<Value, ClusterError> {
-        self.call(Verb::Patch, resource, name, "", Some(change))
+    ) -> Result<Value, KubernetesApiError> {
+        self.call(RbacVerb::Patch, resource, name, "", Some(change))
             .await
     }
 
     /// Deletes an object gracefully, never by force: the kubelet ends a pod's process first.
     pub(super) async fn delete(
         &self,
-        resource: Resource,
+        resource: ApiResourceType,
         name: &str,
         options: &Value,
-    ) -> Result<(), ClusterError> {
+    ) -> Result<(), KubernetesApiError> {
         let deleted: Result<Value, _> = self
-            .call(Verb::Delete, resource, name, "", Some(options))
+            .call(RbacVerb::Delete, resource, name, "", Some(options))
             .await;
         match deleted {
             Err(error) if !error.is_missing() => Err(error),
@@ -359,9 +373,13 @@ impl Cluster {
     }
 
     /// Evicts a pod, unless the eviction would exceed the disruption budget.
-    pub(super) async fn evict(&self, pod: &str, eviction: &Value) -> Result<(), ClusterError> {
+    pub(super) async fn evict(
+        &self,
+        pod: &str,
+        eviction: &Value,
+    ) -> Result<(), KubernetesApiError> {
         let evicted: Result<Value, _> = self
-            .call(Verb::Create, EVICTIONS, pod, "", Some(eviction))
+            .call(RbacVerb::Create, EVICTIONS, pod, "", Some(eviction))
             .await;
         match evicted {
             Err(error) if !error.is_missing() => Err(error),
@@ -370,30 +388,34 @@ impl Cluster {
     }
 
     /// Reads from a path outside of the namespace.
-    pub(super) async fn read(&self, resource: Resource, path: &str) -> Result<Value, ClusterError> {
-        self.send(Verb::Get, resource, path, path, None).await
+    pub(super) async fn read(
+        &self,
+        resource: ApiResourceType,
+        path: &str,
+    ) -> Result<Value, KubernetesApiError> {
+        self.send(RbacVerb::Get, resource, path, path, None).await
     }
 
     /// Sends an object to a path outside of the namespace.
     pub(super) async fn post(
         &self,
-        resource: Resource,
+        resource: ApiResourceType,
         path: &str,
         object: &Value,
-    ) -> Result<Value, ClusterError> {
-        self.send(Verb::Create, resource, path, path, Some(object))
+    ) -> Result<Value, KubernetesApiError> {
+        self.send(RbacVerb::Create, resource, path, path, Some(object))
             .await
     }
 
     /// Makes a call in the namespace. An empty `name` addresses all objects of the resource type.
     async fn call<T: DeserializeOwned>(
         &self,
-        verb: Verb,
-        resource: Resource,
+        verb: RbacVerb,
+        resource: ApiResourceType,
         name: &str,
         query: &str,
         body: Option<&Value>,
-    ) -> Result<T, ClusterError> {
+    ) -> Result<T, KubernetesApiError> {
         let path = path(resource, &self.namespace, name);
         let address = format!("{path}{query}");
         self.send(verb, resource, name, &address, body).await
@@ -401,18 +423,18 @@ impl Cluster {
 
     async fn send<T: DeserializeOwned>(
         &self,
-        verb: Verb,
-        resource: Resource,
+        verb: RbacVerb,
+        resource: ApiResourceType,
         name: &str,
         address: &str,
         body: Option<&Value>,
-    ) -> Result<T, ClusterError> {
+    ) -> Result<T, KubernetesApiError> {
         let (method, content_type) = match verb {
-            Verb::Get | Verb::List | Verb::Watch => (Method::GET, "application/json"),
-            Verb::Create => (Method::POST, "application/json"),
-            Verb::Update => (Method::PUT, "application/json"),
-            Verb::Patch => (Method::PATCH, "application/merge-patch+json"),
-            Verb::Delete => (Method::DELETE, "application/json"),
+            RbacVerb::Get | RbacVerb::List | RbacVerb::Watch => (Method::GET, "application/json"),
+            RbacVerb::Create => (Method::POST, "application/json"),
+            RbacVerb::Update => (Method::PUT, "application/json"),
+            RbacVerb::Patch => (Method::PATCH, "application/merge-patch+json"),
+            RbacVerb::Delete => (Method::DELETE, "application/json"),
         };
         let body = body.map(|body| body.to_string().into_bytes());
         let request = Request::builder()
@@ -420,43 +442,45 @@ impl Cluster {
             .uri(address)
             .header(CONTENT_TYPE, content_type)
             .body(body.unwrap_or_default())
-            .map_err(|error| ClusterError::NoAnswer {
+            .map_err(|error| KubernetesApiError::NoAnswer {
                 cause: error.to_string(),
             })?;
 
         match timeout(CALL_TIMEOUT, self.client.request::<T>(request)).await {
             Ok(answer) => answer.map_err(|error| self.explain(verb, resource, name, &error)),
-            Err(_) => Err(ClusterError::Silent),
+            Err(_) => Err(KubernetesApiError::Silent),
         }
     }
 
     /// Returns what an error of the client means.
     pub(super) fn explain(
         &self,
-        verb: Verb,
-        resource: Resource,
+        verb: RbacVerb,
+        resource: ApiResourceType,
         name: &str,
         error: &kube::Error,
-    ) -> ClusterError {
+    ) -> KubernetesApiError {
         let kube::Error::Api(status) = error else {
-            return ClusterError::NoAnswer {
+            return KubernetesApiError::NoAnswer {
                 cause: axolotl_common::error_chain(error),
             };
         };
 
         let name = name.to_owned();
         match status.code {
-            403 => ClusterError::Forbidden {
+            403 => KubernetesApiError::Forbidden {
                 verb,
                 resource,
                 message: status.message.clone(),
             },
-            404 => ClusterError::Missing { resource, name },
-            409 if status.reason == "AlreadyExists" => ClusterError::Exists { resource, name },
-            409 => ClusterError::Conflict { resource, name },
-            410 => ClusterError::Expired,
-            429 if resource == EVICTIONS => ClusterError::BudgetUsedUp,
-            code => ClusterError::Refused {
+            404 => KubernetesApiError::Missing { resource, name },
+            409 if status.reason == "AlreadyExists" => {
+                KubernetesApiError::Exists { resource, name }
+            }
+            409 => KubernetesApiError::Conflict { resource, name },
+            410 => KubernetesApiError::Expired,
+            429 if resource == EVICTIONS => KubernetesApiError::BudgetUsedUp,
+            code => KubernetesApiError::Refused {
                 verb,
                 resource,
                 status: code,
@@ -467,12 +491,12 @@ impl Cluster {
 }
 
 /// Returns the path of an object, or of all objects of a kind.
-fn path(resource: Resource, namespace: &str, name: &str) -> String {
-    let Resource {
-        group,
+fn path(resource: ApiResourceType, namespace: &str, name: &str) -> String {
+    let ApiResourceType {
+        api_group: group,
         version,
-        plural,
-        part,
+        plural_name: plural,
+        subresource: part,
     } = resource;
     let root = if group.is_empty() {
         format!("/api/{version}")
@@ -496,7 +520,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn objects_have_the_paths_of_the_api() {
+    fn resource_urls_match_the_paths_of_the_kubernetes_api() {
         let table = [
             (PODS, "", "/api/v1/namespaces/a/pods"),
             (PODS, "x", "/api/v1/namespaces/a/pods/x"),

@@ -6,10 +6,10 @@ use axolotl_registry_runtime::RuntimeFault;
 use futures::future::{BoxFuture, FutureExt};
 
 use super::{
-    Inner, KubernetesRuntime,
-    cluster::{ClusterError, EVENTS},
-    objects::EventDetails,
-    observe::{name_and_uid, node},
+    KubernetesRuntime, KubernetesRuntimeState,
+    cluster::{EVENTS, KubernetesApiError},
+    objects::RegistryEventDetails,
+    observe::{name_and_uid, node_of_pod},
 };
 
 impl KubernetesRuntime {
@@ -28,18 +28,18 @@ impl KubernetesRuntime {
     }
 }
 
-impl Inner {
+impl KubernetesRuntimeState {
     /// Implements [`KubernetesRuntime::report`].
-    async fn report(&self, event: &Event, now_ms: u64) -> Result<(), ClusterError> {
+    async fn report(&self, event: &Event, now_ms: u64) -> Result<(), KubernetesApiError> {
         let Some(subject) = &event.node else {
             return Ok(());
         };
 
         let last_pod = self
-            .pods
+            .pods_by_name
             .lock()
             .values()
-            .rfind(|pod| node(pod).as_ref() == Some(subject))
+            .rfind(|pod| node_of_pod(pod).as_ref() == Some(subject))
             .map(|pod| {
                 let (name, uid) = name_and_uid(pod);
                 (name.to_owned(), uid.to_owned())
@@ -50,7 +50,7 @@ impl Inner {
 
         // Kubernetes events are stamped with whole seconds.
         let timestamp = rfc3339(now_ms / 1_000 * 1_000);
-        let details = EventDetails {
+        let details = RegistryEventDetails {
             id: event.id,
             code: &event.code,
             message: &event.message,
@@ -61,8 +61,8 @@ impl Inner {
             timestamp: &timestamp,
         };
 
-        let namespace = self.cluster.namespace();
+        let namespace = self.api_client.namespace();
         let object = self.options.event((&name, &uid), namespace, &details);
-        self.cluster.create(EVENTS, &object).await.map(drop)
+        self.api_client.create(EVENTS, &object).await.map(drop)
     }
 }

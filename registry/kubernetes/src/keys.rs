@@ -9,10 +9,10 @@ use k8s_openapi::api::core::v1::Pod;
 use tokio::time::{Instant, sleep};
 
 use super::{
-    Inner, POLL_INTERVAL,
-    cluster::{ClusterError, PODS},
+    KubernetesRuntimeState, POLL_INTERVAL,
+    cluster::{KubernetesApiError, PODS},
     objects::GRACE_S,
-    observe::{Process, has_succeeded, pod_name, process},
+    observe::{PodProcessState, has_succeeded, pod_name, process_state},
 };
 
 /// Time in which the pod must finish. Most machines have its image already.
@@ -29,12 +29,12 @@ pub fn destroy_key(data_dir: &Path) -> io::Result<()> {
     }
 }
 
-impl Inner {
+impl KubernetesRuntimeState {
     /// Runs a pod that destroys the key in a node's volume. If the pod does not finish in time, the
     /// next call waits for the same pod.
     pub(super) async fn destroy_key_in_volume(&self, node: &NodeId) -> Result<(), RuntimeFault> {
         let pods = self.pods_of(node).await?;
-        if let Some(pod) = pods.iter().find(|pod| process(pod).may_run()) {
+        if let Some(pod) = pods.iter().find(|pod| process_state(pod).may_run()) {
             let instance = format!("pod {}", pod_name(pod));
             return Err(RuntimeFault::Running { instance });
         }
@@ -46,17 +46,17 @@ impl Inner {
 
         let owner = &self.owner_uid().await?;
         let object = self.options.key_pod(node, owner);
-        match self.cluster.create(PODS, &object).await {
-            Err(error) if !error.is_taken() => return Err(error.into()),
+        match self.api_client.create(PODS, &object).await {
+            Err(error) if !error.is_already_exists() => return Err(error.into()),
             _ => {}
         }
 
         let name = self.options.key_pod_name(node);
         let started_at = Instant::now();
         loop {
-            let pod: Option<Pod> = self.cluster.pod(&name).await?;
-            let state = pod.as_ref().map(process);
-            if let (Some(pod), Some(Process::Ended(_))) = (&pod, state) {
+            let pod: Option<Pod> = self.api_client.pod(&name).await?;
+            let state = pod.as_ref().map(process_state);
+            if let (Some(pod), Some(PodProcessState::Ended(_))) = (&pod, state) {
                 self.delete(pod, GRACE_S).await?;
                 if has_succeeded(pod) {
                     return Ok(());
@@ -64,7 +64,7 @@ impl Inner {
             }
 
             if started_at.elapsed() >= KEY_POD_TIMEOUT {
-                return Err(ClusterError::StillRuns { pod: name }.into());
+                return Err(KubernetesApiError::StillRuns { pod: name }.into());
             }
             sleep(POLL_INTERVAL).await;
         }

@@ -19,12 +19,13 @@ use tokio::time::Instant;
 
 use super::{
     KubernetesRuntime,
-    cluster::{Cluster, ClusterError, LEASES},
+    cluster::{KubernetesApiError, KubernetesClient, LEASES},
 };
 
 /// Duration of the lease: as long as a node may be silent before it is replaced.
 const DURATION: Duration = Duration::from_secs(15);
-const _: () = assert!(Lease::INTERVAL.as_millis() * 3 < Lease::TRUSTED.as_millis());
+const _: () =
+    assert!(KubernetesLease::INTERVAL.as_millis() * 3 < KubernetesLease::TRUSTED.as_millis());
 /// The annotation with the newest ballot of the registry that acted last.
 const BALLOT: &str = "ballot";
 
@@ -96,7 +97,7 @@ fn recorded_ballot(lease: &Value) -> Option<Ballot> {
 
 /// The result of a renewal.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Renewal {
+pub struct LeaseRenewalOutcome {
     /// Whether this start holds the lease now.
     pub is_held: bool,
     /// The ballot that the lease names, while it is held.
@@ -110,10 +111,10 @@ struct ObservedLease {
 }
 
 /// Takes and renews the lease for one start of the registry.
-pub struct Lease {
-    cluster: Cluster,
+pub struct KubernetesLease {
+    api_client: KubernetesClient,
     name: String,
-    own_start: RegistryStart,
+    own_registry_start: RegistryStart,
     last_observed: Option<ObservedLease>,
     /// Holders that can no longer act, so the lease may be taken from them before it expires.
     fenced_holders: Vec<String>,
@@ -121,18 +122,18 @@ pub struct Lease {
 
 impl KubernetesRuntime {
     /// Returns the lease for a start of the registry, which does not hold it yet.
-    pub fn lease(&self, own_start: RegistryStart) -> Lease {
-        Lease {
-            cluster: self.inner.cluster.clone(),
+    pub fn lease(&self, own_start: RegistryStart) -> KubernetesLease {
+        KubernetesLease {
+            api_client: self.inner.api_client.clone(),
             name: self.inner.options.lease_name(),
-            own_start,
+            own_registry_start: own_start,
             last_observed: None,
             fenced_holders: Vec::new(),
         }
     }
 }
 
-impl Lease {
+impl KubernetesLease {
     /// The holder acts for this long after it sent a renewal that was accepted.
     pub const TRUSTED: Duration = Duration::from_millis(DURATION.as_millis() as u64 / 2);
     /// Interval between renewals. Two in a row may fail before [`Self::TRUSTED`] runs out.
@@ -140,7 +141,7 @@ impl Lease {
 
     /// Lets renewals take the lease from `starts` without waiting for it to expire. A shared store
     /// has fenced these starts, so they can no longer act.
-    pub fn succeed(&mut self, starts: &[RegistryStart]) {
+    pub fn set_fenced_holders(&mut self, starts: &[RegistryStart]) {
         self.fenced_holders = starts.iter().copied().map(holder_identity).collect();
     }
 
@@ -155,7 +156,7 @@ impl Lease {
         &mut self,
         now_ms: u64,
         own_ballot: Option<Ballot>,
-    ) -> BoxFuture<'_, Result<Renewal, RuntimeFault>> {
+    ) -> BoxFuture<'_, Result<LeaseRenewalOutcome, RuntimeFault>> {
         async move {
             let renewed = self.try_renew(now_ms, own_ballot).await;
             renewed.map_err(RuntimeFault::from)
@@ -172,9 +173,9 @@ impl Lease {
         &mut self,
         now_ms: u64,
         own_ballot: Option<Ballot>,
-    ) -> Result<Renewal, ClusterError> {
+    ) -> Result<LeaseRenewalOutcome, KubernetesApiError> {
         let is_mine = |observed: &&ObservedLease| {
-            observed.lease["spec"]["holderIdentity"] == holder_identity(self.own_start)
+            observed.lease["spec"]["holderIdentity"] == holder_identity(self.own_registry_start)
         };
         let lease = match self.last_observed.as_ref().filter(is_mine) {
             // The holder need not read the lease. If another start has taken it in the meantime,
@@ -190,27 +191,28 @@ impl Lease {
             unchanged_for = DURATION;
         }
 
-        let was_held = lease["spec"]["holderIdentity"] == holder_identity(self.own_start);
-        let Some(mut lease) = acquire_or_renew(&lease, self.own_start, unchanged_for, now_ms)
+        let was_held = lease["spec"]["holderIdentity"] == holder_identity(self.own_registry_start);
+        let Some(mut lease) =
+            acquire_or_renew(&lease, self.own_registry_start, unchanged_for, now_ms)
         else {
-            return Ok(Renewal::default());
+            return Ok(LeaseRenewalOutcome::default());
         };
         if let Some(ballot) = own_ballot.filter(|_| was_held) {
             lease["metadata"]["annotations"][BALLOT] = json!(json!(ballot).to_string());
         }
 
-        match self.cluster.update(LEASES, &self.name, &lease).await {
+        match self.api_client.update(LEASES, &self.name, &lease).await {
             Ok(lease) => {
                 self.observe(&lease);
-                Ok(Renewal {
+                Ok(LeaseRenewalOutcome {
                     is_held: true,
                     ballot: recorded_ballot(&lease),
                 })
             }
-            Err(ClusterError::Conflict { .. }) => {
+            Err(KubernetesApiError::Conflict { .. }) => {
                 let lease = self.get_or_create().await?;
                 self.observe(&lease);
-                Ok(Renewal::default())
+                Ok(LeaseRenewalOutcome::default())
             }
             Err(error) => Err(error),
         }
@@ -230,11 +232,13 @@ impl Lease {
         unchanged_since.elapsed()
     }
 
-    async fn get_or_create(&self) -> Result<Value, ClusterError> {
-        match self.cluster.get(LEASES, &self.name).await {
+    async fn get_or_create(&self) -> Result<Value, KubernetesApiError> {
+        match self.api_client.get(LEASES, &self.name).await {
             Err(error) if error.is_missing() => {
-                match self.cluster.create(LEASES, &vacant(&self.name)).await {
-                    Err(error) if error.is_taken() => self.cluster.get(LEASES, &self.name).await,
+                match self.api_client.create(LEASES, &vacant(&self.name)).await {
+                    Err(error) if error.is_already_exists() => {
+                        self.api_client.get(LEASES, &self.name).await
+                    }
                     created => created,
                 }
             }
@@ -242,17 +246,17 @@ impl Lease {
         }
     }
 
-    async fn give_back(&self) -> Result<(), ClusterError> {
+    async fn give_back(&self) -> Result<(), KubernetesApiError> {
         let Some(observed) = &self.last_observed else {
             return Ok(());
         };
-        if observed.lease["spec"]["holderIdentity"] != holder_identity(self.own_start) {
+        if observed.lease["spec"]["holderIdentity"] != holder_identity(self.own_registry_start) {
             return Ok(());
         }
 
         let mut lease = observed.lease.clone();
         lease["spec"]["holderIdentity"] = json!("");
-        self.cluster
+        self.api_client
             .update(LEASES, &self.name, &lease)
             .await
             .map(drop)
@@ -266,7 +270,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lease_is_taken_when_its_holder_is_silent() {
+    fn a_lease_is_taken_over_only_after_its_holder_fails_to_renew_it_in_time() {
         let start = |counter, id| RegistryStart {
             start_number: counter,
             id: StartId([id; 16]),

@@ -54,7 +54,7 @@ use axolotl_registry_core::{
     types::disks::VolumeToExpand,
 };
 use axolotl_registry_runtime::{
-    Attempt, NodeFile, ReaderSpec, Runtime, RuntimeError, RuntimeFault,
+    BlockReaderSpec, NodeFile, Runtime, RuntimeError, RuntimeFault, RuntimeOperation,
 };
 use futures::future::{BoxFuture, FutureExt, ready};
 use k8s_openapi::{
@@ -69,15 +69,20 @@ use tokio::{
 use tokio_util::task::AbortOnDropHandle;
 
 use self::{
-    cluster::{CLAIMS, CONFIG_MAPS, Cluster, ClusterError, Listed, PODS, SECRETS},
-    objects::{GRACE_S, NODE, Role, avoiding_machines, deletion, eviction, is_placed, role_patch},
-    observe::{Process, StartPlan, is_deleted, is_retired, name_and_uid, pod_name, process},
+    cluster::{CLAIMS, CONFIG_MAPS, KubernetesApiError, KubernetesClient, Listed, PODS, SECRETS},
+    objects::{
+        GRACE_S, NODE, PodRoleLabel, avoiding_machines, deletion, eviction, is_placed, role_patch,
+    },
+    observe::{
+        PodProcessState, PodStartPlan, is_deleted, is_retired, name_and_uid, pod_name,
+        process_state,
+    },
 };
 pub use backup::{BackupFiles, read_backup};
-pub use check::{Report, check};
-pub use disruptions::PodBudget;
+pub use check::{ClusterCheckReport, check};
+pub use disruptions::DisruptionBudgetWriter;
 pub use keys::destroy_key;
-pub use lease::{Lease, Renewal};
+pub use lease::{KubernetesLease, LeaseRenewalOutcome};
 pub use template::{PodTemplate, PodTemplateError};
 pub use volumes::parse_quantity;
 
@@ -100,63 +105,63 @@ const KILL_GRACE_S: u32 = 1;
 pub struct KubernetesOptions {
     /// Address of an API server that needs no authentication, such as `kubectl proxy`. If `None`,
     /// the API server of the ServiceAccount is used.
-    pub api: Option<String>,
+    pub unauthenticated_api_url: Option<String>,
     /// Namespace of all objects. If `None`, the namespace of the ServiceAccount is used.
     pub namespace: Option<String>,
     /// Image of nodes.
-    pub image: String,
+    pub node_image: String,
     /// Storage class of volumes; `None`: the default one.
     pub storage_class: Option<String>,
     /// Size of a volume, such as `10Gi`.
-    pub storage_size: String,
+    pub volume_size: String,
     /// Size in bytes up to which volumes are expanded. `None` disables expansion.
-    pub storage_limit: Option<u64>,
+    pub volume_expansion_limit_bytes: Option<u64>,
     /// Access mode of volumes.
-    pub access_mode: String,
+    pub volume_access_mode: String,
     /// Memory of a pod, such as `512Mi`.
-    pub memory: String,
+    pub pod_memory: String,
     /// CPU limit of a pod.
-    pub cpus: Option<f64>,
+    pub cpu_limit: Option<f64>,
     /// Whether pods may have IPv6 addresses.
-    pub ipv6: bool,
+    pub may_use_ipv6: bool,
     /// Whether the cluster assigns the user and group ids of pods.
-    pub assigned_user_ids: bool,
+    pub has_cluster_assigned_user_ids: bool,
     /// Prefix of all names.
-    pub prefix: String,
+    pub name_prefix: String,
     /// Random id of the registry's store, which marks the objects that this registry created.
     pub store_id: String,
     /// URL at which pods reach this registry.
     pub registry_url: String,
     /// Derives the token of each node.
-    pub tokens: TokenDerivationKey,
+    pub token_derivation_key: TokenDerivationKey,
     /// Additional environment variables of nodes.
-    pub environment: Vec<(String, String)>,
+    pub extra_node_environment: Vec<(String, String)>,
     /// Names of the variables that contain credentials. Pods get their values from a Secret.
-    pub secret_variables: BTreeSet<String>,
+    pub secret_variable_names: BTreeSet<String>,
     /// Files that node settings name; each node's Secret holds a copy.
-    pub files: Vec<NodeFile>,
+    pub node_files: Vec<NodeFile>,
     /// What the operator adds to every pod.
-    pub template: PodTemplate,
+    pub pod_template: PodTemplate,
 }
 
-struct Inner {
+struct KubernetesRuntimeState {
     options: KubernetesOptions,
-    cluster: Cluster,
+    api_client: KubernetesClient,
     /// Pods by name, as the watch last showed them.
-    pods: Mutex<BTreeMap<String, Pod>>,
+    pods_by_name: Mutex<BTreeMap<String, Pod>>,
     /// The zone label of each machine by name; `None` if the label is missing or cannot be read.
     machine_zones: Mutex<BTreeMap<String, Option<Zone>>>,
     /// Version of the policy API. Holds `None` if the cluster lacks that API.
-    policy_version: OnceCell<Option<&'static str>>,
+    policy_api_version: OnceCell<Option<&'static str>>,
     /// Whether the registry's RBAC Role was found complete, and no call has been forbidden since.
-    has_rights: AtomicBool,
+    has_verified_rbac_role: AtomicBool,
     has_listed_pods: AtomicBool,
     changes: mpsc::Sender<RuntimeChange>,
 }
 
 /// Starts nodes as pods.
 pub struct KubernetesRuntime {
-    inner: Arc<Inner>,
+    inner: Arc<KubernetesRuntimeState>,
     _watcher: AbortOnDropHandle<()>,
 }
 
@@ -170,14 +175,17 @@ impl KubernetesRuntime {
         options: KubernetesOptions,
         changes: mpsc::Sender<RuntimeChange>,
     ) -> Result<Self, RuntimeFault> {
-        let cluster = Cluster::connect(options.api.as_deref(), options.namespace.as_deref())?;
-        let inner = Arc::new(Inner {
+        let cluster = KubernetesClient::connect(
+            options.unauthenticated_api_url.as_deref(),
+            options.namespace.as_deref(),
+        )?;
+        let inner = Arc::new(KubernetesRuntimeState {
             options,
-            cluster,
-            pods: Mutex::default(),
+            api_client: cluster,
+            pods_by_name: Mutex::default(),
             machine_zones: Mutex::default(),
-            policy_version: OnceCell::new(),
-            has_rights: AtomicBool::new(false),
+            policy_api_version: OnceCell::new(),
+            has_verified_rbac_role: AtomicBool::new(false),
             has_listed_pods: AtomicBool::new(false),
             changes: changes.clone(),
         });
@@ -190,24 +198,27 @@ impl KubernetesRuntime {
     }
 }
 
-impl Inner {
+impl KubernetesRuntimeState {
     /// Fetches the pods of a node from the API server, including retired ones.
-    async fn pods_of(&self, node: &NodeId) -> Result<Vec<Pod>, ClusterError> {
+    async fn pods_of(&self, node: &NodeId) -> Result<Vec<Pod>, KubernetesApiError> {
         let labels = format!("{},{NODE}={node}", self.options.pod_selector());
-        let listed: Listed<Pod> = self.cluster.list(PODS, &labels).await?;
+        let listed: Listed<Pod> = self.api_client.list(PODS, &labels).await?;
         Ok(listed.items)
     }
 
-    async fn claims(&self) -> Result<Vec<PersistentVolumeClaim>, ClusterError> {
-        let listed = self.cluster.list(CLAIMS, &self.options.selector()).await?;
+    async fn claims(&self) -> Result<Vec<PersistentVolumeClaim>, KubernetesApiError> {
+        let listed = self
+            .api_client
+            .list(CLAIMS, &self.options.selector())
+            .await?;
         Ok(listed.items)
     }
 
-    async fn list(&self) -> Result<Vec<ListedInstance>, ClusterError> {
+    async fn list(&self) -> Result<Vec<ListedInstance>, KubernetesApiError> {
         self.check_rights().await?;
 
         let pods: Listed<Pod> = self
-            .cluster
+            .api_client
             .list(PODS, &self.options.pod_selector())
             .await?;
         let claims = self.claims().await?;
@@ -230,7 +241,7 @@ impl Inner {
     /// settings that blocked them may have been corrected since.
     async fn delete_blocked(&self, pods: &[Pod], claims: &[PersistentVolumeClaim]) {
         for pod in pods {
-            if blocked::fault(pod, claims, Timestamp::now()).is_some()
+            if blocked::blocking_fault(pod, claims, Timestamp::now()).is_some()
                 && let Err(error) = self.delete(pod, GRACE_S).await
             {
                 tracing::warn!(pod = pod_name(pod), %error, "cannot delete a pod that failed to start");
@@ -242,8 +253,10 @@ impl Inner {
     /// pods, so that an outdated report cannot follow a newer one.
     fn report_blocked(&self, claims: &[PersistentVolumeClaim]) {
         let now = Timestamp::now();
-        for pod in self.pods.lock().values() {
-            if let Some(change) = blocked::report(pod, blocked::fault(pod, claims, now)) {
+        for pod in self.pods_by_name.lock().values() {
+            if let Some(change) =
+                blocked::blocked_report(pod, blocked::blocking_fault(pod, claims, now))
+            {
                 // Do not wait for room in the queue, because the receiver is waiting for this
                 // listing. If the queue is full, the next listing reports again.
                 let _ = self.changes.try_send(change);
@@ -253,16 +266,18 @@ impl Inner {
 
     /// Returns the uid of the ConfigMap that owns the pods, and creates it if necessary. The uid is
     /// not cached, because the garbage collector deletes every object whose owner has been deleted.
-    async fn owner_uid(&self) -> Result<String, ClusterError> {
+    async fn owner_uid(&self) -> Result<String, KubernetesApiError> {
         let name = self.options.owner_name();
-        let mut owner = self.cluster.get(CONFIG_MAPS, &name).await;
-        if owner.as_ref().is_err_and(ClusterError::is_missing) {
+        let mut owner = self.api_client.get(CONFIG_MAPS, &name).await;
+        if owner.as_ref().is_err_and(KubernetesApiError::is_missing) {
             owner = match self
-                .cluster
+                .api_client
                 .create(CONFIG_MAPS, &self.options.owner())
                 .await
             {
-                Err(error) if error.is_taken() => self.cluster.get(CONFIG_MAPS, &name).await,
+                Err(error) if error.is_already_exists() => {
+                    self.api_client.get(CONFIG_MAPS, &name).await
+                }
                 created => created,
             };
         }
@@ -271,11 +286,11 @@ impl Inner {
         if metadata["deletionTimestamp"].is_null() {
             Ok(metadata["uid"].as_str().unwrap_or_default().to_owned())
         } else {
-            Err(ClusterError::OwnerDeleted { name })
+            Err(KubernetesApiError::OwnerDeleted { name })
         }
     }
 
-    async fn spawn(&self, spec: &SpawnSpec) -> Result<Instance, ClusterError> {
+    async fn spawn(&self, spec: &SpawnSpec) -> Result<Instance, KubernetesApiError> {
         let started_at = Instant::now();
         loop {
             let pods = self.pods_of(&spec.node).await?;
@@ -286,19 +301,19 @@ impl Inner {
             );
 
             match observe::plan_start(&pods, spec.spawn_attempt, release) {
-                StartPlan::Keep(pod) => {
+                PodStartPlan::Keep(pod) => {
                     if is_retired(pod) {
-                        let follower = role_patch(Role::Follower, None);
+                        let follower = role_patch(PodRoleLabel::Follower, None);
                         let name = pod_name(pod);
-                        self.cluster.patch(PODS, name, &follower).await?;
+                        self.api_client.patch(PODS, name, &follower).await?;
                     }
                     return Ok(observe::instance(pod, spec.node.clone()));
                 }
-                StartPlan::Blocked(pod) => {
+                PodStartPlan::Blocked(pod) => {
                     let pod = pod_name(pod).to_owned();
-                    return Err(ClusterError::MayRun { pod });
+                    return Err(KubernetesApiError::MayRun { pod });
                 }
-                StartPlan::StopFirst(busy) => {
+                PodStartPlan::StopFirst(busy) => {
                     for pod in busy.iter().filter(|pod| !is_deleted(pod)) {
                         self.delete(pod, GRACE_S).await?;
                     }
@@ -306,11 +321,11 @@ impl Inner {
                     if started_at.elapsed() >= VOLUME_RELEASE_TIMEOUT {
                         let pod = busy.first().map(|pod| pod_name(pod).to_owned());
                         let pod = pod.unwrap_or_default();
-                        return Err(ClusterError::StillRuns { pod });
+                        return Err(KubernetesApiError::StillRuns { pod });
                     }
                     sleep(POLL_INTERVAL).await;
                 }
-                StartPlan::Create {
+                PodStartPlan::Create {
                     generation,
                     ended_pods,
                 } => {
@@ -330,16 +345,16 @@ impl Inner {
     }
 
     /// Creates a node's volume claim unless it exists, then its Secret and its pod.
-    async fn create_instance(&self, spec: &SpawnSpec) -> Result<Instance, ClusterError> {
+    async fn create_instance(&self, spec: &SpawnSpec) -> Result<Instance, KubernetesApiError> {
         let node = &spec.node;
         let owner = &self.owner_uid().await?;
         let mut pod = self.options.pod(spec, owner, &self.options.digest());
 
-        let claim = volumes::new_claim(&self.cluster, &self.options, node).await?;
-        let claim = match self.cluster.create(CLAIMS, &claim).await {
-            Err(error) if error.is_taken() => {
+        let claim = volumes::new_claim(&self.api_client, &self.options, node).await?;
+        let claim = match self.api_client.create(CLAIMS, &claim).await {
+            Err(error) if error.is_already_exists() => {
                 let name = self.options.claim_name(node);
-                self.cluster.get(CLAIMS, &name).await?
+                self.api_client.get(CLAIMS, &name).await?
             }
             created => created?,
         };
@@ -347,7 +362,7 @@ impl Inner {
         // Restrict scheduling only while the volume has no place yet. A volume may be tied to its
         // machine, and a pod that must avoid that machine would never start.
         if !is_placed(&claim) {
-            let other_pods: Vec<Pod> = self.pods.lock().values().cloned().collect();
+            let other_pods: Vec<Pod> = self.pods_by_name.lock().values().cloned().collect();
             let under_maintenance =
                 self.unlabelled_machines_in(spec.zone_under_maintenance.as_ref());
             let mut avoided = machines::unreachable(&other_pods).await;
@@ -358,7 +373,7 @@ impl Inner {
         }
 
         self.write_token(node, owner).await?;
-        let created = self.cluster.create(PODS, &pod).await?;
+        let created = self.api_client.create(PODS, &pod).await?;
 
         let name = created["metadata"]["name"].as_str().unwrap_or_default();
         let uid = created["metadata"]["uid"].as_str().unwrap_or_default();
@@ -375,33 +390,33 @@ impl Inner {
     }
 
     /// Requests the deletion of a pod, regardless of the disruption budget.
-    async fn delete(&self, pod: &Pod, grace_s: u32) -> Result<(), ClusterError> {
+    async fn delete(&self, pod: &Pod, grace_s: u32) -> Result<(), KubernetesApiError> {
         let (name, uid) = name_and_uid(pod);
         let options = deletion(uid, grace_s);
-        match self.cluster.delete(PODS, name, &options).await {
+        match self.api_client.delete(PODS, name, &options).await {
             // The uid does not match: the pod is gone, and a later pod has its name.
-            Err(ClusterError::Conflict { .. }) => Ok(()),
+            Err(KubernetesApiError::Conflict { .. }) => Ok(()),
             deleted => deleted,
         }
     }
 
     /// Returns the pod of an instance, if it is still there.
-    async fn pod(&self, instance: &Instance) -> Result<Option<Pod>, ClusterError> {
+    async fn pod(&self, instance: &Instance) -> Result<Option<Pod>, KubernetesApiError> {
         let (name, uid) = instance.runtime_handle.split_once('/').unwrap_or_default();
         if name.is_empty() {
             return Ok(None);
         }
-        let pod = self.cluster.pod(name).await?;
+        let pod = self.api_client.pod(name).await?;
         Ok(pod.filter(|pod| name_and_uid(pod).1 == uid))
     }
 
-    async fn stop(&self, instance: &Instance) -> Result<(), ClusterError> {
+    async fn stop(&self, instance: &Instance) -> Result<(), KubernetesApiError> {
         let Some(pod) = self.pod(instance).await? else {
             return Ok(());
         };
         let (name, uid) = name_and_uid(&pod);
 
-        if process(&pod).may_run() && !machines::answers(&pod, MACHINE_TIMEOUT).await {
+        if process_state(&pod).may_run() && !machines::answers(&pod, MACHINE_TIMEOUT).await {
             tracing::warn!(
                 node = %instance.node,
                 pod = name,
@@ -410,13 +425,15 @@ impl Inner {
             return self.mark_retired(name).await;
         }
 
-        if process(&pod) == Process::Running {
+        if process_state(&pod) == PodProcessState::Running {
             let policy = self.policy().await?.unwrap_or("v1");
             let eviction = eviction(policy, name, uid);
             let started_at = Instant::now();
             loop {
-                match self.cluster.evict(name, &eviction).await {
-                    Err(ClusterError::BudgetUsedUp) if started_at.elapsed() < BUDGET_TIMEOUT => {
+                match self.api_client.evict(name, &eviction).await {
+                    Err(KubernetesApiError::BudgetUsedUp)
+                        if started_at.elapsed() < BUDGET_TIMEOUT =>
+                    {
                         sleep(POLL_INTERVAL).await;
                     }
                     evicted => break evicted?,
@@ -430,20 +447,20 @@ impl Inner {
     }
 
     /// Labels a pod as `retired`: the registry neither counts it as an instance nor stops it.
-    async fn mark_retired(&self, pod: &str) -> Result<(), ClusterError> {
-        let retired = role_patch(Role::Retired, None);
-        self.cluster.patch(PODS, pod, &retired).await.map(drop)
+    async fn mark_retired(&self, pod: &str) -> Result<(), KubernetesApiError> {
+        let retired = role_patch(PodRoleLabel::Retired, None);
+        self.api_client.patch(PODS, pod, &retired).await.map(drop)
     }
 
-    async fn wait_for_end(&self, instance: &Instance) -> Result<(), ClusterError> {
+    async fn wait_for_end(&self, instance: &Instance) -> Result<(), KubernetesApiError> {
         let started_at = Instant::now();
         while let Some(pod) = self.pod(instance).await? {
-            if !process(&pod).may_run() {
+            if !process_state(&pod).may_run() {
                 break;
             }
             if started_at.elapsed() >= STOP_TIMEOUT {
                 let pod = pod_name(&pod).to_owned();
-                return Err(ClusterError::StillRuns { pod });
+                return Err(KubernetesApiError::StillRuns { pod });
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -457,11 +474,11 @@ impl Inner {
             if is_retired(&pod) {
                 continue;
             }
-            if process(&pod) == Process::Unknown {
+            if process_state(&pod) == PodProcessState::Unknown {
                 self.mark_retired(pod_name(&pod)).await?;
                 continue;
             }
-            if process(&pod).may_run() {
+            if process_state(&pod).may_run() {
                 let instance = format!("pod {}", pod_name(&pod));
                 return Err(RuntimeFault::Running { instance });
             }
@@ -470,9 +487,9 @@ impl Inner {
         Ok(self.has_claim(node).await?)
     }
 
-    async fn has_claim(&self, node: &NodeId) -> Result<bool, ClusterError> {
+    async fn has_claim(&self, node: &NodeId) -> Result<bool, KubernetesApiError> {
         let name = self.options.claim_name(node);
-        match self.cluster.get(CLAIMS, &name).await {
+        match self.api_client.get(CLAIMS, &name).await {
             Err(error) if error.is_missing() => Ok(false),
             found => found.map(|_| true),
         }
@@ -480,7 +497,7 @@ impl Inner {
 
     /// Deletes all objects of a node. If its machine is gone, the deletion completes only when the
     /// machine returns. Until then the API server keeps the pod, and the claim that the pod uses.
-    async fn erase(&self, node: &NodeId) -> Result<(), ClusterError> {
+    async fn erase(&self, node: &NodeId) -> Result<(), KubernetesApiError> {
         readers::remove(self, node).await?;
         for pod in self.pods_of(node).await? {
             self.delete(&pod, GRACE_S).await?;
@@ -488,9 +505,9 @@ impl Inner {
 
         let options = serde_json::json!({ "apiVersion": "v1", "kind": "DeleteOptions" });
         let claim = self.options.claim_name(node);
-        self.cluster.delete(CLAIMS, &claim, &options).await?;
+        self.api_client.delete(CLAIMS, &claim, &options).await?;
         let secret = self.options.secret_name(node);
-        self.cluster.delete(SECRETS, &secret, &options).await
+        self.api_client.delete(SECRETS, &secret, &options).await
     }
 }
 
@@ -509,8 +526,9 @@ impl Runtime for KubernetesRuntime {
     fn spawn<'a>(&'a self, spec: &'a SpawnSpec) -> BoxFuture<'a, Result<Instance, RuntimeError>> {
         async move {
             let started = Box::pin(self.inner.spawn(spec)).await;
-            let started = started.inspect_err(|error| self.inner.note(error));
-            started.map_err(|error| Attempt::Start(spec.node.clone()).failed(error))
+            let started =
+                started.inspect_err(|error| self.inner.recheck_rights_if_forbidden(error));
+            started.map_err(|error| RuntimeOperation::Start(spec.node.clone()).failed(error))
         }
         .boxed()
     }
@@ -522,12 +540,12 @@ impl Runtime for KubernetesRuntime {
 
     fn check<'a>(&'a self, release: Option<&'a str>) -> BoxFuture<'a, Result<(), RuntimeError>> {
         async move {
-            check::try_node(&self.inner.cluster, &self.inner.options, release)
+            check::try_node(&self.inner.api_client, &self.inner.options, release)
                 .await
                 .into_iter()
                 .try_for_each(|(_, answer)| answer)
-                .inspect_err(|error| self.inner.note(error))
-                .map_err(|error| Attempt::Check.failed(error))
+                .inspect_err(|error| self.inner.recheck_rights_if_forbidden(error))
+                .map_err(|error| RuntimeOperation::Check.failed(error))
         }
         .boxed()
     }
@@ -535,16 +553,19 @@ impl Runtime for KubernetesRuntime {
     fn chain_data(&self) -> BoxFuture<'_, Result<Vec<NodeId>, RuntimeError>> {
         async move {
             let claims = self.inner.claims().await;
-            let claims = claims.map_err(|error| Attempt::List.failed(error))?;
-            Ok(claims.iter().filter_map(observe::claimant).collect())
+            let claims = claims.map_err(|error| RuntimeOperation::List.failed(error))?;
+            Ok(claims.iter().filter_map(observe::node_of_claim).collect())
         }
         .boxed()
     }
 
-    fn start_reader<'a>(&'a self, spec: &'a ReaderSpec) -> BoxFuture<'a, Result<(), RuntimeError>> {
+    fn start_reader<'a>(
+        &'a self,
+        spec: &'a BlockReaderSpec,
+    ) -> BoxFuture<'a, Result<(), RuntimeError>> {
         async move {
             let started = Box::pin(readers::start(&self.inner, spec)).await;
-            started.map_err(|fault| Attempt::Read(spec.node.clone()).failed(fault))
+            started.map_err(|fault| RuntimeOperation::Read(spec.node.clone()).failed(fault))
         }
         .boxed()
     }
@@ -552,7 +573,7 @@ impl Runtime for KubernetesRuntime {
     fn remove_reader<'a>(&'a self, node: &'a NodeId) -> BoxFuture<'a, Result<(), RuntimeError>> {
         async move {
             let removed = Box::pin(readers::remove(&self.inner, node)).await;
-            removed.map_err(|error| Attempt::Read(node.clone()).failed(error))
+            removed.map_err(|error| RuntimeOperation::Read(node.clone()).failed(error))
         }
         .boxed()
     }
@@ -560,7 +581,7 @@ impl Runtime for KubernetesRuntime {
     fn list(&self) -> BoxFuture<'_, Result<Vec<ListedInstance>, RuntimeError>> {
         async move {
             let listed = self.inner.list().await;
-            listed.map_err(|error| Attempt::List.failed(error))
+            listed.map_err(|error| RuntimeOperation::List.failed(error))
         }
         .boxed()
     }
@@ -577,14 +598,15 @@ impl Runtime for KubernetesRuntime {
         &'a self,
         volume: &'a VolumeToExpand,
     ) -> BoxFuture<'a, Result<Option<u64>, RuntimeFault>> {
-        volumes::expand(&self.inner.cluster, &self.inner.options, volume).boxed()
+        volumes::expand(&self.inner.api_client, &self.inner.options, volume).boxed()
     }
 
     fn stop<'a>(&'a self, instance: &'a Instance) -> BoxFuture<'a, Result<(), RuntimeError>> {
         async move {
             let stopped = Box::pin(self.inner.stop(instance)).await;
-            let stopped = stopped.inspect_err(|error| self.inner.note(error));
-            stopped.map_err(|error| Attempt::Stop(instance.node.clone()).failed(error))
+            let stopped =
+                stopped.inspect_err(|error| self.inner.recheck_rights_if_forbidden(error));
+            stopped.map_err(|error| RuntimeOperation::Stop(instance.node.clone()).failed(error))
         }
         .boxed()
     }
@@ -595,7 +617,7 @@ impl Runtime for KubernetesRuntime {
                 Ok(Some(pod)) => self.inner.delete(&pod, KILL_GRACE_S).await,
                 found => found.map(drop),
             };
-            killed.map_err(|error| Attempt::Kill(instance.node.clone()).failed(error))
+            killed.map_err(|error| RuntimeOperation::Kill(instance.node.clone()).failed(error))
         }
         .boxed()
     }
@@ -603,7 +625,7 @@ impl Runtime for KubernetesRuntime {
     fn remove<'a>(&'a self, node: &'a NodeId) -> BoxFuture<'a, Result<bool, RuntimeError>> {
         async move {
             let retired = self.inner.retire(node).await;
-            retired.map_err(|fault| Attempt::Remove(node.clone()).failed(fault))
+            retired.map_err(|fault| RuntimeOperation::Remove(node.clone()).failed(fault))
         }
         .boxed()
     }
@@ -611,7 +633,7 @@ impl Runtime for KubernetesRuntime {
     fn destroy_key<'a>(&'a self, node: &'a NodeId) -> BoxFuture<'a, Result<(), RuntimeError>> {
         async move {
             let destroyed = Box::pin(self.inner.destroy_key_in_volume(node)).await;
-            destroyed.map_err(|fault| Attempt::DestroyKey(node.clone()).failed(fault))
+            destroyed.map_err(|fault| RuntimeOperation::DestroyKey(node.clone()).failed(fault))
         }
         .boxed()
     }
@@ -619,7 +641,7 @@ impl Runtime for KubernetesRuntime {
     fn erase<'a>(&'a self, node: &'a NodeId) -> BoxFuture<'a, Result<(), RuntimeError>> {
         async move {
             let removed = self.inner.erase(node).await;
-            removed.map_err(|error| Attempt::Erase(node.clone()).failed(error))
+            removed.map_err(|error| RuntimeOperation::Erase(node.clone()).failed(error))
         }
         .boxed()
     }

@@ -11,7 +11,7 @@ use tokio::{net::TcpStream, time::timeout};
 
 use super::{
     objects::HTTP_PORT,
-    observe::{Process, process},
+    observe::{PodProcessState, process_state},
 };
 
 /// Time in which a machine must answer to be eligible for a new node: more than a round trip around
@@ -40,7 +40,10 @@ pub(super) async fn answers(pod: &Pod, within: Duration) -> bool {
 /// the pods as running.
 pub(super) async fn unreachable(pods: &[Pod]) -> BTreeSet<&str> {
     let mut probes = Vec::new();
-    for pod in pods.iter().filter(|pod| process(pod) == Process::Running) {
+    for pod in pods
+        .iter()
+        .filter(|pod| process_state(pod) == PodProcessState::Running)
+    {
         if let Some(machine) = pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()) {
             probes.push(async move { (machine, answers(pod, PLACEMENT_TIMEOUT).await) });
         }

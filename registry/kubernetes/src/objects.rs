@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use axolotl_common::{NodeId, Zone};
 use axolotl_registry_core::instance::SpawnSpec;
-use axolotl_registry_runtime::{ReaderSpec, node_settings};
+use axolotl_registry_runtime::{BlockReaderSpec, node_settings};
 use k8s_openapi::ByteString;
 use serde_json::{Value, json};
 
@@ -25,7 +25,7 @@ pub(super) const STORE: &str = "store";
 pub(super) const GENERATION: &str = "generation";
 /// Annotation with the image that a pod was made with, if it is not that of the settings.
 pub(super) const RELEASE: &str = "release";
-/// Label with the role of a pod's node: see [`Role`].
+/// Label with the role of a pod's node: see [`PodRoleLabel`].
 pub(super) const ROLE: &str = "role";
 /// Label with the epoch in force when the role was written.
 const EPOCH: &str = "epoch";
@@ -64,7 +64,7 @@ const SECRET_DIR: &str = "/join";
 
 /// The value of a pod's `role` label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Role {
+pub(super) enum PodRoleLabel {
     /// The node votes: the disruption budget counts it.
     Validator,
     /// The node has no seat.
@@ -73,7 +73,7 @@ pub(super) enum Role {
     Retired,
 }
 
-impl Role {
+impl PodRoleLabel {
     pub(super) fn as_str(self) -> &'static str {
         match self {
             Self::Validator => "validator",
@@ -91,7 +91,7 @@ fn from_secret(name: &str, secret: &str, key: &str) -> Value {
 
 impl KubernetesOptions {
     fn network(&self) -> &str {
-        match self.prefix.trim_end_matches('-') {
+        match self.name_prefix.trim_end_matches('-') {
             "" => NAME.1,
             network => network,
         }
@@ -114,28 +114,28 @@ impl KubernetesOptions {
 
     /// Returns the name of the lease: one for each network, whatever the store.
     pub(super) fn lease_name(&self) -> String {
-        format!("{}registry", self.prefix)
+        format!("{}registry", self.name_prefix)
     }
 
     /// Returns the name of the disruption budget.
     pub(super) fn budget_name(&self) -> String {
-        format!("{}validators", self.prefix)
+        format!("{}validators", self.name_prefix)
     }
 
     /// Returns the name of a node's claim.
     pub(super) fn claim_name(&self, node: &NodeId) -> String {
-        format!("{}{node}-data", self.prefix)
+        format!("{}{node}-data", self.name_prefix)
     }
 
     /// Returns the name of the Secret with a node's token.
     pub(super) fn secret_name(&self, node: &NodeId) -> String {
-        format!("{}{node}-token", self.prefix)
+        format!("{}{node}-token", self.name_prefix)
     }
 
     /// Returns the name of the Secret with the registry's backup: one for each network, whatever
     /// the store.
     pub(super) fn backup_name(&self) -> String {
-        format!("{}registry-backup", self.prefix)
+        format!("{}registry-backup", self.name_prefix)
     }
 
     fn labels(&self) -> Value {
@@ -172,8 +172,8 @@ impl KubernetesOptions {
     /// deletion of any other object.
     pub(super) fn claim(&self, node: &NodeId) -> Value {
         let mut spec = json!({
-            "accessModes": [self.access_mode],
-            "resources": { "requests": { "storage": self.storage_size } },
+            "accessModes": [self.volume_access_mode],
+            "resources": { "requests": { "storage": self.volume_size } },
         });
         if let Some(class) = &self.storage_class {
             spec["storageClassName"] = json!(class);
@@ -231,7 +231,11 @@ impl KubernetesOptions {
 
         // Do not listen on `::`, where libp2p accepts only IPv6. A dual-stack pod may advertise its
         // IPv4 address.
-        let listen = if self.ipv6 { "$(POD_IP)" } else { "0.0.0.0" };
+        let listen = if self.may_use_ipv6 {
+            "$(POD_IP)"
+        } else {
+            "0.0.0.0"
+        };
         let mut environment = vec![
             json!({
                 "name": "POD_IP",
@@ -254,17 +258,17 @@ impl KubernetesOptions {
             ("END_MESSAGE_FILE", "/dev/termination-log".to_owned()),
         ]
         .map(|(name, value)| (name.to_owned(), value));
-        let file_settings = self.files.iter().map(|file| {
+        let file_settings = self.node_files.iter().map(|file| {
             let path = format!("{SECRET_DIR}/{}", file.name());
-            (file.setting.clone(), path)
+            (file.variable_name.clone(), path)
         });
         let settings = runtime_settings
             .into_iter()
-            .chain(node_settings(spec, &self.environment))
+            .chain(node_settings(spec, &self.extra_node_environment))
             .chain(file_settings);
 
         for (name, value) in settings {
-            if self.secret_variables.contains(&name) {
+            if self.secret_variable_names.contains(&name) {
                 environment.push(from_secret(&name, &self.secret_name(node), &name));
                 continue;
             }
@@ -283,7 +287,7 @@ impl KubernetesOptions {
         let mut labels = self.labels_of(node);
         labels[COMPONENT.0] = json!(COMPONENT.1);
         labels[GENERATION] = json!(spec.spawn_attempt.to_string());
-        labels[ROLE] = json!(Role::Follower.as_str());
+        labels[ROLE] = json!(PodRoleLabel::Follower.as_str());
 
         let environment = self.container_environment(spec);
         let spread = ["kubernetes.io/hostname", "topology.kubernetes.io/zone"].map(|key| {
@@ -311,7 +315,7 @@ impl KubernetesOptions {
             "apiVersion": "v1",
             "kind": "Pod",
             "metadata": {
-                "name": format!("{}{node}-g{}", self.prefix, spec.spawn_attempt),
+                "name": format!("{}{node}-g{}", self.name_prefix, spec.spawn_attempt),
                 "labels": labels,
                 "annotations": { SETTINGS: digest },
                 "ownerReferences": self.owned_by(owner),
@@ -351,7 +355,7 @@ impl KubernetesOptions {
         if let Some(image) = &spec.program_path_or_image {
             object["metadata"]["annotations"][RELEASE] = json!(image);
         }
-        self.template.apply(&mut object);
+        self.pod_template.apply(&mut object);
         object
     }
 
@@ -371,12 +375,12 @@ impl KubernetesOptions {
 
         let args = ["registry", "kubernetes", "destroy-key", "/data"];
         object["spec"]["containers"][0]["args"] = json!(args);
-        self.template.apply(&mut object);
+        self.pod_template.apply(&mut object);
         object
     }
 
     /// Returns the pod that offers the blocks in the volume of a stopped node.
-    pub(super) fn reader_pod(&self, spec: &ReaderSpec, owner: &str) -> Value {
+    pub(super) fn reader_pod(&self, spec: &BlockReaderSpec, owner: &str) -> Value {
         let node = &spec.node;
         let mut object = json!({
             "apiVersion": "v1",
@@ -395,24 +399,24 @@ impl KubernetesOptions {
         let container = &mut object["spec"]["containers"][0];
         let secret = self.reader_pod_name(node);
         let variable = |(name, value): (&str, String)| match name {
-            ReaderSpec::TOKEN_VARIABLE => from_secret(name, &secret, TOKEN),
+            BlockReaderSpec::TOKEN_VARIABLE => from_secret(name, &secret, TOKEN),
             _ => json!({ "name": name, "value": value.replace('$', "$$") }),
         };
         container["args"] = json!(spec.arguments("/data"));
         container["env"] = json!(spec.environment(&self.registry_url).map(variable));
         container["volumeMounts"][0]["readOnly"] = json!(true);
-        if let Some(image) = &spec.release {
+        if let Some(image) = &spec.program_or_image {
             container["image"] = json!(image);
         }
-        self.template.apply(&mut object);
+        self.pod_template.apply(&mut object);
         object
     }
 
     /// Returns the Secret with the token of [`Self::reader_pod`], whose name it shares.
-    pub(super) fn reader_secret(&self, spec: &ReaderSpec, owner: &str) -> Value {
+    pub(super) fn reader_secret(&self, spec: &BlockReaderSpec, owner: &str) -> Value {
         let mut secret = self.secret(
             &spec.node,
-            &spec.token.reveal(),
+            &spec.block_offer_token.reveal(),
             owner,
             &FileContents::new(),
         );
@@ -422,20 +426,20 @@ impl KubernetesOptions {
 
     /// Returns the name of [`Self::reader_pod`].
     pub(super) fn reader_pod_name(&self, node: &NodeId) -> String {
-        format!("{}{node}-reader", self.prefix)
+        format!("{}{node}-reader", self.name_prefix)
     }
 
     /// Returns the name of [`Self::key_pod`].
     pub(super) fn key_pod_name(&self, node: &NodeId) -> String {
-        format!("{}{node}-key", self.prefix)
+        format!("{}{node}-key", self.name_prefix)
     }
 
     /// Returns the specification that all kinds of pod start from: the settings that the
     /// `restricted` profile requires, one container, and the node's volume.
     fn base_pod_spec(&self, claim: &str) -> Value {
-        let mut limits = json!({ "memory": self.memory });
+        let mut limits = json!({ "memory": self.pod_memory });
         let mut requested_millicpus = REQUESTED_MILLICPUS;
-        if let Some(cpus) = self.cpus {
+        if let Some(cpus) = self.cpu_limit {
             let max_millicpus = (cpus * 1e3) as u32;
             limits["cpu"] = json!(format!("{max_millicpus}m"));
             // No pod may request more than its limit.
@@ -448,7 +452,7 @@ impl KubernetesOptions {
             "seccompProfile": { "type": "RuntimeDefault" },
         });
         // A cluster that assigns ids refuses those outside the namespace's range.
-        if !self.assigned_user_ids {
+        if !self.has_cluster_assigned_user_ids {
             for field in ["runAsUser", "runAsGroup", "fsGroup"] {
                 security[field] = json!(USER_ID);
             }
@@ -462,10 +466,10 @@ impl KubernetesOptions {
             "securityContext": security,
             "containers": [{
                 "name": CONTAINER,
-                "image": self.image,
+                "image": self.node_image,
                 "imagePullPolicy": "IfNotPresent",
                 "resources": {
-                    "requests": { "cpu": format!("{requested_millicpus}m"), "memory": self.memory },
+                    "requests": { "cpu": format!("{requested_millicpus}m"), "memory": self.pod_memory },
                     "limits": limits,
                 },
                 "securityContext": {
@@ -484,7 +488,7 @@ impl KubernetesOptions {
         let selected = json!({
             COMPONENT.0: COMPONENT.1,
             NETWORK: self.network(),
-            ROLE: Role::Validator.as_str(),
+            ROLE: PodRoleLabel::Validator.as_str(),
         });
         json!({
             "apiVersion": format!("policy/{version}"),
@@ -502,7 +506,7 @@ impl KubernetesOptions {
         &self,
         pod: (&str, &str),
         namespace: &str,
-        details: &EventDetails<'_>,
+        details: &RegistryEventDetails<'_>,
     ) -> Value {
         let (name, uid) = pod;
         json!({
@@ -532,7 +536,7 @@ impl KubernetesOptions {
 
 /// The parts of a registry event that go into a Kubernetes event.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct EventDetails<'a> {
+pub(super) struct RegistryEventDetails<'a> {
     pub(super) id: u64,
     pub(super) code: &'a str,
     pub(super) message: &'a str,
@@ -616,7 +620,7 @@ pub(super) fn deletion(uid: &str, grace_s: u32) -> Value {
 }
 
 /// Returns the patch that sets a pod's `role` label and, if given, its `epoch` label.
-pub(super) fn role_patch(role: Role, epoch: Option<u64>) -> Value {
+pub(super) fn role_patch(role: PodRoleLabel, epoch: Option<u64>) -> Value {
     let mut labels = json!({ ROLE: role.as_str() });
     if let Some(epoch) = epoch {
         labels[EPOCH] = json!(epoch.to_string());
@@ -631,17 +635,18 @@ pub(super) fn role_changes<'a>(
     pods: impl IntoIterator<Item = (&'a str, &'a NodeId, Option<&'a str>)>,
     validators: &BTreeSet<NodeId>,
     non_validators: &BTreeSet<NodeId>,
-) -> Vec<(String, Role)> {
+) -> Vec<(String, PodRoleLabel)> {
     let change = |(pod, node, current): (&str, &NodeId, Option<&str>)| {
         let role = if validators.contains(node) {
-            Role::Validator
+            PodRoleLabel::Validator
         } else if non_validators.contains(node) {
-            Role::Follower
+            PodRoleLabel::Follower
         } else {
             return None;
         };
 
-        let is_due = current != Some(role.as_str()) && current != Some(Role::Retired.as_str());
+        let is_due =
+            current != Some(role.as_str()) && current != Some(PodRoleLabel::Retired.as_str());
         is_due.then(|| (pod.to_owned(), role))
     };
     pods.into_iter().filter_map(change).collect()

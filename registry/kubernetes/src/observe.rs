@@ -30,7 +30,7 @@ use k8s_openapi::api::core::v1::{
     ContainerState, ContainerStateTerminated, ContainerStatus, PersistentVolumeClaim, Pod,
 };
 
-use super::objects::{CONTAINER, GENERATION, NODE, RELEASE, ROLE, Role, SETTINGS, STORE};
+use super::objects::{CONTAINER, GENERATION, NODE, PodRoleLabel, RELEASE, ROLE, SETTINGS, STORE};
 
 /// Exit code of a node whose settings are invalid. Its pod is recreated with the current settings.
 const EXIT_INVALID_SETTINGS: i32 = 2;
@@ -46,7 +46,7 @@ const KUBELET_REASONS: [&str; 6] = [
 
 /// State of a pod's process.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Process {
+pub(super) enum PodProcessState {
     /// The process has not started, because the pod waits for a machine, an image or a volume.
     Awaited,
     /// The process is running.
@@ -64,7 +64,7 @@ pub(super) enum Process {
     Unknown,
 }
 
-impl Process {
+impl PodProcessState {
     /// Returns whether the process may be using the node's volume, or may start to by itself.
     pub(super) fn may_run(&self) -> bool {
         !matches!(self, Self::Ended(_))
@@ -86,7 +86,7 @@ pub(super) fn label<'a>(pod: &'a Pod, name: &str) -> Option<&'a str> {
 }
 
 /// Returns the node of a pod.
-pub(super) fn node(pod: &Pod) -> Option<NodeId> {
+pub(super) fn node_of_pod(pod: &Pod) -> Option<NodeId> {
     label(pod, NODE)?.parse().ok()
 }
 
@@ -107,7 +107,8 @@ fn release(pod: &Pod) -> Option<&str> {
 pub(super) fn is_stale(pod: &Pod, digest: &str) -> bool {
     let annotations = pod.metadata.annotations.as_ref();
     let recorded = annotations.and_then(|all| all.get(SETTINGS));
-    let is_running = process(pod) == Process::Running && !is_retired(pod) && !is_deleted(pod);
+    let is_running =
+        process_state(pod) == PodProcessState::Running && !is_retired(pod) && !is_deleted(pod);
     is_running && recorded.is_some_and(|recorded| recorded != digest)
 }
 
@@ -125,7 +126,7 @@ pub(super) fn name_and_uid(pod: &Pod) -> (&str, &str) {
 
 /// Returns whether a pod was left alone when its node was removed.
 pub(super) fn is_retired(pod: &Pod) -> bool {
-    label(pod, ROLE) == Some(Role::Retired.as_str())
+    label(pod, ROLE) == Some(PodRoleLabel::Retired.as_str())
 }
 
 pub(super) fn is_deleted(pod: &Pod) -> bool {
@@ -145,7 +146,7 @@ pub(super) fn has_succeeded(pod: &Pod) -> bool {
 }
 
 /// Returns the node of a claim that is not being deleted.
-pub(super) fn claimant(claim: &PersistentVolumeClaim) -> Option<NodeId> {
+pub(super) fn node_of_claim(claim: &PersistentVolumeClaim) -> Option<NodeId> {
     let node = claim.metadata.labels.as_ref()?.get(NODE)?.parse().ok();
     node.filter(|_| claim.metadata.deletion_timestamp.is_none())
 }
@@ -161,15 +162,15 @@ pub(super) fn start_fault(code: &str, pod: &Pod, reason: &str, message: Option<&
 ///
 /// Only the kubelet can know that the process never ran, so the pod's `reason` must be one that the
 /// kubelet writes. A kubelet that is shutting down, for example, rejects pods scheduled to it.
-fn state_without_start(pod: &Pod) -> Process {
+fn state_without_start(pod: &Pod) -> PodProcessState {
     let status = pod.status.as_ref();
     match status.and_then(|status| status.reason.as_deref()) {
         Some(code) if KUBELET_REASONS.contains(&code) || code.starts_with("OutOf") => {
             let message = status.and_then(|status| status.message.as_deref());
             let fault = start_fault("kubernetes_pod_rejected", pod, code, message);
-            Process::Ended(InstanceExit::Crash(CrashCause::StartFailed { fault }))
+            PodProcessState::Ended(InstanceExit::Crash(CrashCause::StartFailed { fault }))
         }
-        _ => Process::Unknown,
+        _ => PodProcessState::Unknown,
     }
 }
 
@@ -183,7 +184,7 @@ fn has_final_phase(pod: &Pod) -> bool {
 }
 
 /// Returns the state of a pod's process.
-pub(super) fn process(pod: &Pod) -> Process {
+pub(super) fn process_state(pod: &Pod) -> PodProcessState {
     let Some(status) = container(pod) else {
         let spec = pod.spec.as_ref();
         let has_machine = spec.is_some_and(|spec| spec.node_name.is_some());
@@ -192,9 +193,9 @@ pub(super) fn process(pod: &Pod) -> Process {
             // The container's status may arrive late, or never if the machine is cut off.
             state_without_start(pod)
         } else if !has_machine && (has_final_phase(pod) || is_deleted(pod)) {
-            Process::Ended(InstanceExit::Crash(CrashCause::NeverStarted))
+            PodProcessState::Ended(InstanceExit::Crash(CrashCause::NeverStarted))
         } else {
-            Process::Awaited
+            PodProcessState::Awaited
         };
     };
 
@@ -213,13 +214,13 @@ pub(super) fn process(pod: &Pod) -> Process {
                 state_after_exit(pod, end, is_backing_off)
             }
             None if has_final_phase(pod) => state_without_start(pod),
-            None => Process::Awaited,
+            None => PodProcessState::Awaited,
         },
-        _ if has_final_phase(pod) => Process::Unknown,
+        _ if has_final_phase(pod) => PodProcessState::Unknown,
         ContainerState {
             running: Some(_), ..
-        } => Process::Running,
-        _ => Process::Awaited,
+        } => PodProcessState::Running,
+        _ => PodProcessState::Awaited,
     }
 }
 
@@ -229,15 +230,19 @@ fn previous_termination(status: &ContainerStatus) -> Option<&ContainerStateTermi
 }
 
 /// Returns the state of a process whose container terminated.
-fn state_after_exit(pod: &Pod, end: &ContainerStateTerminated, is_backing_off: bool) -> Process {
+fn state_after_exit(
+    pod: &Pod,
+    end: &ContainerStateTerminated,
+    is_backing_off: bool,
+) -> PodProcessState {
     let exit = classify_exit(pod, end);
 
     // The kubelet restarts a container that failed, unless its pod is deleted or has ended.
     let is_final = end.exit_code == 0 || is_deleted(pod) || has_final_phase(pod);
     if is_final {
-        Process::Ended(exit)
+        PodProcessState::Ended(exit)
     } else {
-        Process::Restarting {
+        PodProcessState::Restarting {
             exit,
             is_futile: is_backing_off || end.exit_code == EXIT_INVALID_SETTINGS,
         }
@@ -267,9 +272,11 @@ fn classify_exit(pod: &Pod, end: &ContainerStateTerminated) -> InstanceExit {
 /// Returns how often the process of a pod has ended.
 fn exit_count(pod: &Pod) -> i32 {
     let restarts = container(pod).map_or(0, |status| status.restart_count);
-    match process(pod) {
-        Process::Awaited | Process::Running => restarts,
-        Process::Restarting { .. } | Process::Ended(_) | Process::Unknown => restarts + 1,
+    match process_state(pod) {
+        PodProcessState::Awaited | PodProcessState::Running => restarts,
+        PodProcessState::Restarting { .. }
+        | PodProcessState::Ended(_)
+        | PodProcessState::Unknown => restarts + 1,
     }
 }
 
@@ -301,7 +308,7 @@ fn listed_instance(pod: &Pod, node: NodeId, store: &str) -> ListedInstance {
     ListedInstance {
         instance: instance(pod, node),
         created_by: origin(label(pod, STORE), store),
-        exit: process(pod).ended(),
+        exit: process_state(pod).ended(),
     }
 }
 
@@ -315,7 +322,7 @@ pub(super) fn instances(
     let mut pods: Vec<(NodeId, &Pod)> = pods
         .iter()
         .filter(|pod| !is_retired(pod))
-        .filter_map(|pod| Some((node(pod)?, pod)))
+        .filter_map(|pod| Some((node_of_pod(pod)?, pod)))
         .collect();
 
     // Keep one pod for each node. Prefer a pod that is not being deleted, and then the newest.
@@ -360,7 +367,7 @@ pub(super) fn instances(
 
 /// Returns what happened to a pod between two of its states. `before` is `None` for a new pod.
 pub(super) fn changes(before: Option<&Pod>, pod: &Pod, store: &str) -> Vec<RuntimeChange> {
-    let Some(node) = node(pod).filter(|_| !is_retired(pod)) else {
+    let Some(node) = node_of_pod(pod).filter(|_| !is_retired(pod)) else {
         return Vec::new();
     };
     let mut changes = Vec::new();
@@ -376,12 +383,13 @@ pub(super) fn changes(before: Option<&Pod>, pod: &Pod, store: &str) -> Vec<Runti
         changes.push(RuntimeChange::Ended {
             node: node.clone(),
             runtime_handle,
-            exit: process(pod).ended().unwrap_or_else(previous_exit),
+            exit: process_state(pod).ended().unwrap_or_else(previous_exit),
         });
     }
 
-    let was_running = before.is_some_and(|before| process(before) == Process::Running);
-    if process(pod) == Process::Running && (!was_running || new_exits > 0) {
+    let was_running =
+        before.is_some_and(|before| process_state(before) == PodProcessState::Running);
+    if process_state(pod) == PodProcessState::Running && (!was_running || new_exits > 0) {
         changes.push(RuntimeChange::Started(listed_instance(pod, node, store)));
     }
     changes
@@ -390,8 +398,8 @@ pub(super) fn changes(before: Option<&Pod>, pod: &Pod, store: &str) -> Vec<Runti
 /// Returns the change to report when a pod has disappeared, given its last state. This counts as an
 /// eviction, because a pod is deleted in order to move its node elsewhere.
 pub(super) fn gone(last: &Pod) -> Option<RuntimeChange> {
-    let node = node(last).filter(|_| !is_retired(last))?;
-    let is_exit_reported = process(last).ended().is_some();
+    let node = node_of_pod(last).filter(|_| !is_retired(last))?;
+    let is_exit_reported = process_state(last).ended().is_some();
     (!is_exit_reported).then(|| RuntimeChange::Ended {
         runtime_handle: instance(last, node.clone()).runtime_handle,
         node,
@@ -401,7 +409,7 @@ pub(super) fn gone(last: &Pod) -> Option<RuntimeChange> {
 
 /// What is done to start a node, given its pods.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum StartPlan<'a> {
+pub(super) enum PodStartPlan<'a> {
     /// This pod runs the node, or will.
     Keep(&'a Pod),
     /// These pods use the node's volume, or may: they must end first.
@@ -435,31 +443,37 @@ pub(super) fn plan_start<'a>(
     pods: &'a [Pod],
     generation_wanted: u64,
     release_wanted: Option<&str>,
-) -> StartPlan<'a> {
+) -> PodStartPlan<'a> {
     let can_keep = |pod: &&Pod| {
-        let will_run = match process(pod) {
-            Process::Awaited | Process::Running => true,
-            Process::Restarting { is_futile, .. } => !is_futile,
-            Process::Ended(_) | Process::Unknown => false,
+        let will_run = match process_state(pod) {
+            PodProcessState::Awaited | PodProcessState::Running => true,
+            PodProcessState::Restarting { is_futile, .. } => !is_futile,
+            PodProcessState::Ended(_) | PodProcessState::Unknown => false,
         };
         will_run && !is_deleted(pod) && release(pod) == release_wanted
     };
     if let Some(pod) = pods.iter().find(can_keep) {
-        return StartPlan::Keep(pod);
+        return PodStartPlan::Keep(pod);
     }
 
-    if let Some(pod) = pods.iter().find(|pod| process(pod) == Process::Unknown) {
-        return StartPlan::Blocked(pod);
+    if let Some(pod) = pods
+        .iter()
+        .find(|pod| process_state(pod) == PodProcessState::Unknown)
+    {
+        return PodStartPlan::Blocked(pod);
     }
 
-    let busy: Vec<&Pod> = pods.iter().filter(|pod| process(pod).may_run()).collect();
+    let busy: Vec<&Pod> = pods
+        .iter()
+        .filter(|pod| process_state(pod).may_run())
+        .collect();
     if !busy.is_empty() {
-        return StartPlan::StopFirst(busy);
+        return PodStartPlan::StopFirst(busy);
     }
 
     // An older copy of the store may ask for a generation that has been used already.
     let next = pods.iter().map(generation).max().map_or(0, |last| last + 1);
-    StartPlan::Create {
+    PodStartPlan::Create {
         generation: generation_wanted.max(next),
         ended_pods: pods.iter().collect(),
     }

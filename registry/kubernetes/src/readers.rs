@@ -1,17 +1,23 @@
 //! Reader pods, which serve the blocks in the volume of a stopped node to the registry.
 
 use axolotl_common::NodeId;
-use axolotl_registry_runtime::{ReaderSpec, RuntimeFault};
+use axolotl_registry_runtime::{BlockReaderSpec, RuntimeFault};
 use serde_json::json;
 
-use super::{ClusterError, GRACE_S, Inner, PODS, Process, cluster::SECRETS, process};
+use super::{
+    GRACE_S, KubernetesApiError, KubernetesRuntimeState, PODS, PodProcessState, cluster::SECRETS,
+    process_state,
+};
 
 /// Starts the reader of a node's volume, unless its pod exists. A pod that has ended is deleted, so
 /// that the next call starts another.
-pub(super) async fn start(inner: &Inner, spec: &ReaderSpec) -> Result<(), RuntimeFault> {
+pub(super) async fn start(
+    inner: &KubernetesRuntimeState,
+    spec: &BlockReaderSpec,
+) -> Result<(), RuntimeFault> {
     let name = inner.options.reader_pod_name(&spec.node);
-    if let Some(pod) = inner.cluster.pod(&name).await? {
-        if matches!(process(&pod), Process::Ended(_)) {
+    if let Some(pod) = inner.api_client.pod(&name).await? {
+        if matches!(process_state(&pod), PodProcessState::Ended(_)) {
             inner.delete(&pod, GRACE_S).await?;
         }
         return Ok(());
@@ -23,26 +29,31 @@ pub(super) async fn start(inner: &Inner, spec: &ReaderSpec) -> Result<(), Runtim
     // The node's Secret belongs to the node's pod, so the reader's token gets a Secret of its own.
     let owner = inner.owner_uid().await?;
     let secret = inner.options.reader_secret(spec, &owner);
-    match inner.cluster.create(SECRETS, &secret).await {
-        Err(error) if error.is_taken() => inner.cluster.update(SECRETS, &name, &secret).await?,
+    match inner.api_client.create(SECRETS, &secret).await {
+        Err(error) if error.is_already_exists() => {
+            inner.api_client.update(SECRETS, &name, &secret).await?
+        }
         created => created?,
     };
 
     let pod = inner.options.reader_pod(spec, &owner);
-    match inner.cluster.create(PODS, &pod).await {
-        Err(error) if !error.is_taken() => Err(error.into()),
+    match inner.api_client.create(PODS, &pod).await {
+        Err(error) if !error.is_already_exists() => Err(error.into()),
         _ => Ok(()),
     }
 }
 
 /// Deletes the reader of a node's volume, which releases the volume, and the Secret with its token.
-pub(super) async fn remove(inner: &Inner, node: &NodeId) -> Result<(), ClusterError> {
+pub(super) async fn remove(
+    inner: &KubernetesRuntimeState,
+    node: &NodeId,
+) -> Result<(), KubernetesApiError> {
     let name = inner.options.reader_pod_name(node);
-    let Some(pod) = inner.cluster.pod(&name).await? else {
+    let Some(pod) = inner.api_client.pod(&name).await? else {
         return Ok(());
     };
 
     let options = json!({ "apiVersion": "v1", "kind": "DeleteOptions" });
-    inner.cluster.delete(SECRETS, &name, &options).await?;
+    inner.api_client.delete(SECRETS, &name, &options).await?;
     inner.delete(&pod, GRACE_S).await
 }

@@ -6,50 +6,65 @@ use futures::future::try_join_all;
 use serde_json::json;
 
 use super::{
-    Inner,
+    KubernetesRuntimeState,
     cluster::{
-        BUDGETS, CLAIMS, CONFIG_MAPS, Cluster, ClusterError, EVICTIONS, LEASES, PODS, Resource,
-        SECRETS, Verb, core,
+        ApiResourceType, BUDGETS, CLAIMS, CONFIG_MAPS, EVICTIONS, KubernetesApiError,
+        KubernetesClient, LEASES, PODS, RbacVerb, SECRETS, core,
     },
 };
 
 /// The rights that the registry needs to restart and replace nodes. Creating events and patching
 /// claims are optional, because nodes still start without those rights.
-const REQUIRED_RIGHTS: [(Resource, &[Verb]); 7] = [
+const REQUIRED_RIGHTS: [(ApiResourceType, &[RbacVerb]); 7] = [
     (
         PODS,
         &[
-            Verb::Get,
-            Verb::List,
-            Verb::Watch,
-            Verb::Create,
-            Verb::Patch,
-            Verb::Delete,
+            RbacVerb::Get,
+            RbacVerb::List,
+            RbacVerb::Watch,
+            RbacVerb::Create,
+            RbacVerb::Patch,
+            RbacVerb::Delete,
         ],
     ),
-    (EVICTIONS, &[Verb::Create]),
-    (CLAIMS, &[Verb::Get, Verb::List, Verb::Create, Verb::Delete]),
-    (CONFIG_MAPS, &[Verb::Get, Verb::Create]),
+    (EVICTIONS, &[RbacVerb::Create]),
+    (
+        CLAIMS,
+        &[
+            RbacVerb::Get,
+            RbacVerb::List,
+            RbacVerb::Create,
+            RbacVerb::Delete,
+        ],
+    ),
+    (CONFIG_MAPS, &[RbacVerb::Get, RbacVerb::Create]),
     (
         SECRETS,
-        &[Verb::Get, Verb::Create, Verb::Update, Verb::Delete],
+        &[
+            RbacVerb::Get,
+            RbacVerb::Create,
+            RbacVerb::Update,
+            RbacVerb::Delete,
+        ],
     ),
-    (LEASES, &[Verb::Get, Verb::Create, Verb::Update]),
-    (BUDGETS, &[Verb::Create, Verb::Patch]),
+    (LEASES, &[RbacVerb::Get, RbacVerb::Create, RbacVerb::Update]),
+    (BUDGETS, &[RbacVerb::Create, RbacVerb::Patch]),
 ];
 
 /// Where a process asks what it may do. Every account may ask.
 const REVIEWS: &str = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
 
-impl Cluster {
+impl KubernetesClient {
     /// Returns the verbs that this process's account lacks.
-    pub(super) async fn missing_rights(&self) -> Result<Vec<(Verb, Resource)>, ClusterError> {
+    pub(super) async fn missing_rights(
+        &self,
+    ) -> Result<Vec<(RbacVerb, ApiResourceType)>, KubernetesApiError> {
         let required = REQUIRED_RIGHTS
             .iter()
             .flat_map(|(resource, verbs)| verbs.iter().map(move |verb| (*verb, *resource)));
         let reviews = required.map(|(verb, resource)| async move {
             let is_allowed = self.may(verb, resource).await?;
-            Ok::<_, ClusterError>((!is_allowed).then_some((verb, resource)))
+            Ok::<_, KubernetesApiError>((!is_allowed).then_some((verb, resource)))
         });
 
         let answers = try_join_all(reviews).await?;
@@ -57,7 +72,11 @@ impl Cluster {
     }
 
     /// Returns whether this process's account may apply `verb` to `resource`.
-    pub(super) async fn may(&self, verb: Verb, resource: Resource) -> Result<bool, ClusterError> {
+    pub(super) async fn may(
+        &self,
+        verb: RbacVerb,
+        resource: ApiResourceType,
+    ) -> Result<bool, KubernetesApiError> {
         let review = json!({
             "apiVersion": "authorization.k8s.io/v1",
             "kind": "SelfSubjectAccessReview",
@@ -65,14 +84,14 @@ impl Cluster {
                 "resourceAttributes": {
                     "namespace": self.namespace(),
                     "verb": verb.as_str(),
-                    "group": resource.group,
-                    "resource": resource.plural,
-                    "subresource": resource.part,
+                    "group": resource.api_group,
+                    "resource": resource.plural_name,
+                    "subresource": resource.subresource,
                 },
             },
         });
-        let reviews = Resource {
-            group: "authorization.k8s.io",
+        let reviews = ApiResourceType {
+            api_group: "authorization.k8s.io",
             ..core("selfsubjectaccessreviews")
         };
         let answer = self.post(reviews, REVIEWS, &review).await?;
@@ -80,9 +99,9 @@ impl Cluster {
     }
 
     /// Returns the newest version of the policy API that both the cluster and this program support.
-    pub(super) async fn policy_version(&self) -> Result<Option<&'static str>, ClusterError> {
-        let groups = Resource {
-            group: "policy",
+    pub(super) async fn policy_version(&self) -> Result<Option<&'static str>, KubernetesApiError> {
+        let groups = ApiResourceType {
+            api_group: "policy",
             ..core("versions")
         };
         let group = match self.read(groups, "/apis/policy").await {
@@ -101,34 +120,34 @@ impl Cluster {
     }
 }
 
-impl Inner {
+impl KubernetesRuntimeState {
     /// Checks the Role before the first start, and after a call was forbidden.
-    pub(super) async fn check_rights(&self) -> Result<(), ClusterError> {
-        if self.has_rights.load(Ordering::Relaxed) {
+    pub(super) async fn check_rights(&self) -> Result<(), KubernetesApiError> {
+        if self.has_verified_rbac_role.load(Ordering::Relaxed) {
             return Ok(());
         }
 
-        let missing = self.cluster.missing_rights().await?;
+        let missing = self.api_client.missing_rights().await?;
         if !missing.is_empty() {
-            let namespace = self.cluster.namespace().to_owned();
-            return Err(ClusterError::RoleIncomplete { namespace, missing });
+            let namespace = self.api_client.namespace().to_owned();
+            return Err(KubernetesApiError::RoleIncomplete { namespace, missing });
         }
-        self.has_rights.store(true, Ordering::Relaxed);
+        self.has_verified_rbac_role.store(true, Ordering::Relaxed);
         Ok(())
     }
 
     /// Schedules another check of the Role if `error` is a forbidden call, so that `/status` names
     /// the missing verb.
-    pub(super) fn note(&self, error: &ClusterError) {
-        if matches!(error, ClusterError::Forbidden { .. }) {
-            self.has_rights.store(false, Ordering::Relaxed);
+    pub(super) fn recheck_rights_if_forbidden(&self, error: &KubernetesApiError) {
+        if matches!(error, KubernetesApiError::Forbidden { .. }) {
+            self.has_verified_rbac_role.store(false, Ordering::Relaxed);
         }
     }
 
     /// Returns the version of the policy API.
-    pub(super) async fn policy(&self) -> Result<Option<&'static str>, ClusterError> {
-        self.policy_version
-            .get_or_try_init(|| self.cluster.policy_version())
+    pub(super) async fn policy(&self) -> Result<Option<&'static str>, KubernetesApiError> {
+        self.policy_api_version
+            .get_or_try_init(|| self.api_client.policy_version())
             .await
             .copied()
     }

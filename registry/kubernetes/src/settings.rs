@@ -8,8 +8,8 @@ use axolotl_registry_runtime::settings_digest;
 use k8s_openapi::{ByteString, api::core::v1::Pod};
 
 use super::{
-    Inner, KubernetesOptions,
-    cluster::{CONFIG_MAPS, ClusterError, Listed, PODS},
+    KubernetesOptions, KubernetesRuntimeState,
+    cluster::{CONFIG_MAPS, KubernetesApiError, Listed, PODS},
     observe,
 };
 
@@ -23,15 +23,15 @@ pub(super) type FileContents = BTreeMap<String, ByteString>;
 impl KubernetesOptions {
     /// Reads the files that node settings name, and adds the settings that are secrets themselves.
     /// Nothing is cached, because a renewed file must reach the next pod.
-    pub(super) fn read_files(&self) -> Result<FileContents, ClusterError> {
+    pub(super) fn read_files(&self) -> Result<FileContents, KubernetesApiError> {
         let mut contents = FileContents::new();
-        for file in &self.files {
-            let bytes = file.read().map_err(ClusterError::NodeFile)?;
+        for file in &self.node_files {
+            let bytes = file.read().map_err(KubernetesApiError::NodeFile)?;
             contents.insert(file.name(), ByteString(bytes));
         }
 
-        for (name, value) in &self.environment {
-            if self.secret_variables.contains(name) {
+        for (name, value) in &self.extra_node_environment {
+            if self.secret_variable_names.contains(name) {
                 contents.insert(name.clone(), ByteString(value.clone().into_bytes()));
             }
         }
@@ -41,47 +41,50 @@ impl KubernetesOptions {
     /// Returns the digest of the settings that only a new pod picks up. The image is not included,
     /// because upgrades take care of it.
     pub(super) fn digest(&self) -> String {
-        let cpus = self.cpus.map(|cpus| cpus.to_string());
+        let cpus = self.cpu_limit.map(|cpus| cpus.to_string());
         let pod_settings = [
-            ("KUBERNETES_POD_TEMPLATE_FILE", self.template.canonical()),
-            ("KUBERNETES_NODE_MEMORY", self.memory.clone()),
+            (
+                "KUBERNETES_POD_TEMPLATE_FILE",
+                self.pod_template.canonical(),
+            ),
+            ("KUBERNETES_NODE_MEMORY", self.pod_memory.clone()),
             ("NODE_CPUS", cpus.unwrap_or_default()),
         ];
-        let mut settings = self.environment.clone();
+        let mut settings = self.extra_node_environment.clone();
         settings.extend(pod_settings.map(|(name, value)| (name.to_owned(), value)));
 
         // These flags count only when set, so that the pods of earlier releases keep their digest.
         for (name, is_set) in [
-            ("ipv6", self.ipv6),
-            ("assigned_user_ids", self.assigned_user_ids),
+            ("ipv6", self.may_use_ipv6),
+            ("assigned_user_ids", self.has_cluster_assigned_user_ids),
         ] {
             if is_set {
                 settings.push((name.to_owned(), "true".to_owned()));
             }
         }
-        settings_digest(&settings, &self.files)
+        settings_digest(&settings, &self.node_files)
     }
 }
 
-impl Inner {
+impl KubernetesRuntimeState {
     /// Returns the configured image of nodes. The image counts as current only if the API server
     /// confirms that the Helm chart declares the same image, or that its ConfigMap does not exist.
     pub(super) async fn release_setting(&self) -> ReleaseSetting {
-        let release = self.options.image.clone();
-        let is_current = match self.cluster.get(CONFIG_MAPS, DECLARED_IMAGE).await {
+        let release = self.options.node_image.clone();
+        let is_current = match self.api_client.get(CONFIG_MAPS, DECLARED_IMAGE).await {
             Ok(declared) => declared["data"]["image"] == release.as_str(),
             Err(error) => error.is_missing(),
         };
         ReleaseSetting {
             release,
-            is_current,
+            is_still_declared: is_current,
         }
     }
 
     /// Returns the running nodes whose pods were created with other settings.
-    pub(super) async fn stale(&self) -> Result<Vec<NodeId>, ClusterError> {
+    pub(super) async fn stale(&self) -> Result<Vec<NodeId>, KubernetesApiError> {
         let pods: Listed<Pod> = self
-            .cluster
+            .api_client
             .list(PODS, &self.options.pod_selector())
             .await?;
         let digest = self.options.digest();
@@ -90,7 +93,7 @@ impl Inner {
             .items
             .iter()
             .filter(|pod| observe::is_stale(pod, &digest))
-            .filter_map(observe::node)
+            .filter_map(observe::node_of_pod)
             .collect();
         Ok(nodes.into_iter().collect())
     }

@@ -9,41 +9,51 @@ use k8s_openapi::api::core::v1::Pod;
 use serde_json::Value;
 
 use super::{
-    Inner, KubernetesRuntime,
-    cluster::{ClusterError, Listed, PODS, SECRETS},
+    KubernetesRuntime, KubernetesRuntimeState,
+    cluster::{KubernetesApiError, Listed, PODS, SECRETS},
     observe,
 };
 
-impl Inner {
+impl KubernetesRuntimeState {
     /// Returns the Secret with a node's token; `owner` is the uid of the ConfigMap.
-    fn token_secret(&self, node: &NodeId, owner: &str) -> Result<Value, ClusterError> {
-        let token = self.options.tokens.token(TokenId::Instance(node.clone()));
+    fn token_secret(&self, node: &NodeId, owner: &str) -> Result<Value, KubernetesApiError> {
+        let token = self
+            .options
+            .token_derivation_key
+            .token(TokenId::Instance(node.clone()));
         let files = self.options.read_files()?;
         Ok(self.options.secret(node, &token.reveal(), owner, &files))
     }
 
     /// Writes the token of a node that is about to start.
-    pub(super) async fn write_token(&self, node: &NodeId, owner: &str) -> Result<(), ClusterError> {
+    pub(super) async fn write_token(
+        &self,
+        node: &NodeId,
+        owner: &str,
+    ) -> Result<(), KubernetesApiError> {
         let secret = self.token_secret(node, owner)?;
-        let created = self.cluster.create(SECRETS, &secret).await;
+        let created = self.api_client.create(SECRETS, &secret).await;
         match created {
-            Err(error) if error.is_taken() => self.renew_token(node, owner).await,
+            Err(error) if error.is_already_exists() => self.renew_token(node, owner).await,
             created => created.map(drop),
         }
     }
 
-    async fn renew_token(&self, node: &NodeId, owner: &str) -> Result<(), ClusterError> {
+    async fn renew_token(&self, node: &NodeId, owner: &str) -> Result<(), KubernetesApiError> {
         let name = self.options.secret_name(node);
         let secret = self.token_secret(node, owner)?;
-        self.cluster.update(SECRETS, &name, &secret).await.map(drop)
+        self.api_client
+            .update(SECRETS, &name, &secret)
+            .await
+            .map(drop)
     }
 
-    async fn renew_tokens(&self) -> Result<(), ClusterError> {
+    async fn renew_tokens(&self) -> Result<(), KubernetesApiError> {
         let pods: Listed<Pod> = self
-            .cluster
+            .api_client
             .list(PODS, &self.options.pod_selector())
             .await?;
-        let nodes: BTreeSet<NodeId> = pods.items.iter().filter_map(observe::node).collect();
+        let nodes: BTreeSet<NodeId> = pods.items.iter().filter_map(observe::node_of_pod).collect();
 
         for node in &nodes {
             let owner = &self.owner_uid().await?;

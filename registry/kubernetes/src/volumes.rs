@@ -16,7 +16,7 @@ use strum::IntoStaticStr;
 
 use super::{
     KubernetesOptions,
-    cluster::{CLAIMS, Cluster, ClusterError, Listed, Verb},
+    cluster::{CLAIMS, KubernetesApiError, KubernetesClient, Listed, RbacVerb},
 };
 
 const GIB: u64 = 1 << 30;
@@ -40,7 +40,7 @@ const UNITS: [(&str, u64); 9] = [
 /// Why a volume is not expanded.
 #[derive(Debug, PartialEq, Eq, thiserror::Error, IntoStaticStr)]
 #[strum(serialize_all = "snake_case", prefix = "kubernetes_")]
-enum ExpansionFault {
+enum VolumeExpansionFault {
     #[error("it has reached KUBERNETES_STORAGE_LIMIT={}; raise the limit", quantity(*limit))]
     VolumeAtLimit { limit: u64 },
     #[error("the registry's Role lacks patch on persistentvolumeclaims; grant it")]
@@ -63,8 +63,8 @@ enum ExpansionFault {
     ExpansionStalled { claim: String },
 }
 
-impl From<ExpansionFault> for RuntimeFault {
-    fn from(fault: ExpansionFault) -> Self {
+impl From<VolumeExpansionFault> for RuntimeFault {
+    fn from(fault: VolumeExpansionFault) -> Self {
         Self::Engine {
             code: (&fault).into(),
             detail: fault.to_string(),
@@ -108,7 +108,7 @@ fn next_size(
     file_system_bytes: Option<u64>,
     limit: u64,
     now: Timestamp,
-) -> Result<Option<u64>, ExpansionFault> {
+) -> Result<Option<u64>, VolumeExpansionFault> {
     let Some((request, capacity)) = sizes(claim) else {
         return Ok(None);
     };
@@ -129,7 +129,7 @@ fn next_size(
     }
 
     if capacity >= limit {
-        return Err(ExpansionFault::VolumeAtLimit { limit });
+        return Err(VolumeExpansionFault::VolumeAtLimit { limit });
     }
 
     // Grow by half, rounded up to whole GiB.
@@ -145,7 +145,10 @@ fn since_expansion(claim: &PersistentVolumeClaim, now: Timestamp) -> Option<Sign
 }
 
 /// Returns an error if the expansion that is under way has failed or stalled.
-fn check_progress(claim: &PersistentVolumeClaim, now: Timestamp) -> Result<(), ExpansionFault> {
+fn check_progress(
+    claim: &PersistentVolumeClaim,
+    now: Timestamp,
+) -> Result<(), VolumeExpansionFault> {
     let name = claim.metadata.name.clone().unwrap_or_default();
     let has_failed = |condition: &&PersistentVolumeClaimCondition| {
         condition.status == "True"
@@ -159,7 +162,7 @@ fn check_progress(claim: &PersistentVolumeClaim, now: Timestamp) -> Result<(), E
         .find(has_failed);
     if let Some(failure) = failure {
         let message = failure.message.as_ref().unwrap_or(&failure.type_).clone();
-        return Err(ExpansionFault::ExpansionFailed {
+        return Err(VolumeExpansionFault::ExpansionFailed {
             claim: name,
             message,
         });
@@ -167,18 +170,18 @@ fn check_progress(claim: &PersistentVolumeClaim, now: Timestamp) -> Result<(), E
 
     let is_stalled = since_expansion(claim, now).is_some_and(|time| time > EXPANSION_TIMEOUT);
     if is_stalled {
-        return Err(ExpansionFault::ExpansionStalled { claim: name });
+        return Err(VolumeExpansionFault::ExpansionStalled { claim: name });
     }
     Ok(())
 }
 
 /// Requests a larger volume, if that is configured and due. Returns the requested size.
 pub(super) async fn expand(
-    cluster: &Cluster,
+    cluster: &KubernetesClient,
     options: &KubernetesOptions,
     volume: &VolumeToExpand,
 ) -> Result<Option<u64>, RuntimeFault> {
-    let Some(limit) = options.storage_limit else {
+    let Some(limit) = options.volume_expansion_limit_bytes else {
         return Ok(None);
     };
 
@@ -201,12 +204,12 @@ pub(super) async fn expand(
     });
     match cluster.patch(CLAIMS, &name, &change).await {
         Ok(_) => Ok(Some(size)),
-        Err(ClusterError::Conflict { .. }) => Ok(None),
-        Err(ClusterError::Forbidden { message, .. }) => {
-            let fault = if cluster.may(Verb::Patch, CLAIMS).await? {
-                ExpansionFault::ExpansionRefused { message }
+        Err(KubernetesApiError::Conflict { .. }) => Ok(None),
+        Err(KubernetesApiError::Forbidden { message, .. }) => {
+            let fault = if cluster.may(RbacVerb::Patch, CLAIMS).await? {
+                VolumeExpansionFault::ExpansionRefused { message }
             } else {
-                ExpansionFault::ExpansionUnauthorized
+                VolumeExpansionFault::ExpansionUnauthorized
             };
             Err(fault.into())
         }
@@ -217,12 +220,12 @@ pub(super) async fn expand(
 /// Returns the claim for a new node. The node will store the same data as the others, so its claim
 /// starts at the size to which theirs have grown.
 pub(super) async fn new_claim(
-    cluster: &Cluster,
+    cluster: &KubernetesClient,
     options: &KubernetesOptions,
     node: &NodeId,
-) -> Result<Value, ClusterError> {
+) -> Result<Value, KubernetesApiError> {
     let mut claim = options.claim(node);
-    if let Some(limit) = options.storage_limit {
+    if let Some(limit) = options.volume_expansion_limit_bytes {
         let others: Listed<PersistentVolumeClaim> =
             cluster.list(CLAIMS, &options.selector()).await?;
         let largest = others
@@ -233,7 +236,7 @@ pub(super) async fn new_claim(
             .max();
 
         if let Some(size) = largest
-            && parse_quantity(&options.storage_size).is_none_or(|configured| size > configured)
+            && parse_quantity(&options.volume_size).is_none_or(|configured| size > configured)
         {
             claim["spec"]["resources"]["requests"]["storage"] = json!(quantity(size));
         }

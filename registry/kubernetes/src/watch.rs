@@ -12,8 +12,8 @@ use tokio::{
 };
 
 use super::{
-    Inner, blocked,
-    cluster::{ClusterError, Listed, PODS, Verb},
+    KubernetesRuntimeState, blocked,
+    cluster::{KubernetesApiError, Listed, PODS, RbacVerb},
     observe,
 };
 
@@ -26,7 +26,7 @@ const WATCH_TIMEOUT_S: u32 = 30;
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(WATCH_TIMEOUT_S as u64 + 5);
 
 /// Reports changes of pods until the receiver of `changes` is dropped.
-pub(super) async fn run(inner: Arc<Inner>, changes: mpsc::Sender<RuntimeChange>) {
+pub(super) async fn run(inner: Arc<KubernetesRuntimeState>, changes: mpsc::Sender<RuntimeChange>) {
     let follow_with_retries = async {
         let mut pause = MIN_BACK_OFF;
         loop {
@@ -51,12 +51,12 @@ pub(super) async fn run(inner: Arc<Inner>, changes: mpsc::Sender<RuntimeChange>)
 
 /// Lists the pods, then follows them from that version on, until something fails.
 async fn follow(
-    inner: &Inner,
+    inner: &KubernetesRuntimeState,
     changes: &mpsc::Sender<RuntimeChange>,
     version: &mut Option<String>,
-) -> ClusterError {
+) -> KubernetesApiError {
     let listed: Result<Listed<Pod>, _> = inner
-        .cluster
+        .api_client
         .list(PODS, &inner.options.pod_selector())
         .await;
     let listed = match listed {
@@ -68,7 +68,7 @@ async fn follow(
         .items
         .into_iter()
         .filter_map(|pod| Some((pod.metadata.name.clone()?, pod)));
-    *inner.pods.lock() = pods_by_name.collect();
+    *inner.pods_by_name.lock() = pods_by_name.collect();
 
     // Changes from before this listing were not reported, so the reconciler must list again too.
     send_all(changes, [RuntimeChange::Relist]).await;
@@ -94,24 +94,24 @@ async fn send_all(
 
 /// Follows the pods from a version on, until the API server ends the watch.
 async fn watch(
-    inner: &Inner,
+    inner: &KubernetesRuntimeState,
     changes: &mpsc::Sender<RuntimeChange>,
     version: &mut String,
-) -> Result<(), ClusterError> {
-    let cluster = &inner.cluster;
-    let explain = |error: &kube::Error| cluster.explain(Verb::Watch, PODS, "", error);
+) -> Result<(), KubernetesApiError> {
+    let cluster = &inner.api_client;
+    let explain = |error: &kube::Error| cluster.explain(RbacVerb::Watch, PODS, "", error);
     let pods: Api<Pod> = Api::namespaced(cluster.client(), cluster.namespace());
 
     let params = WatchParams::default()
         .labels(&inner.options.pod_selector())
         .timeout(WATCH_TIMEOUT_S);
     let events = timeout(SILENCE_TIMEOUT, pods.watch(&params, version)).await;
-    let events = events.map_err(|_| ClusterError::Silent)?;
+    let events = events.map_err(|_| KubernetesApiError::Silent)?;
     let mut events = pin!(events.map_err(|error| explain(&error))?);
 
     loop {
         let event = timeout(SILENCE_TIMEOUT, events.next()).await;
-        let event = match event.map_err(|_| ClusterError::Silent)? {
+        let event = match event.map_err(|_| KubernetesApiError::Silent)? {
             None => return Ok(()),
             Some(event) => event.map_err(|error| explain(&error))?,
         };
@@ -131,9 +131,9 @@ async fn watch(
 
         let name = pod.metadata.name.clone().unwrap_or_default();
         let before = if is_gone {
-            inner.pods.lock().remove(&name)
+            inner.pods_by_name.lock().remove(&name)
         } else {
-            inner.pods.lock().insert(name, pod.clone())
+            inner.pods_by_name.lock().insert(name, pod.clone())
         };
 
         let store = &inner.options.store_id;
@@ -146,7 +146,7 @@ async fn watch(
         if is_gone {
             news.extend(observe::gone(&pod));
         } else {
-            news.extend(blocked::change(before.as_ref(), &pod));
+            news.extend(blocked::change_on_update(before.as_ref(), &pod));
         }
 
         tracing::debug!(?news, "a pod changed");

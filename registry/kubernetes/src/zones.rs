@@ -11,12 +11,12 @@ use axolotl_registry_core::instance::{ListedInstance, Machine};
 use k8s_openapi::api::core::v1::Pod;
 
 use super::{
-    Inner,
-    cluster::{ClusterError, Resource, core},
+    KubernetesRuntimeState,
+    cluster::{ApiResourceType, KubernetesApiError, core},
     observe::pod_name,
 };
 
-const NODES: Resource = core("nodes");
+const NODES: ApiResourceType = core("nodes");
 pub(super) const LABEL: &str = "topology.kubernetes.io/zone";
 /// Most machines whose zones are remembered: Kubernetes supports clusters of 5,000.
 const MAX_MACHINES: usize = 8_192;
@@ -36,7 +36,7 @@ fn zone_of_host(name: &str) -> Option<Zone> {
     })
 }
 
-impl Inner {
+impl KubernetesRuntimeState {
     /// Reads the zones of machines that run these pods, each machine once.
     pub(super) async fn read_zones(&self, pods: &[Pod]) {
         for name in pods.iter().filter_map(machine) {
@@ -45,12 +45,14 @@ impl Inner {
             }
 
             let path = format!("/api/v1/nodes/{name}");
-            let zone = match self.cluster.read(NODES, &path).await {
+            let zone = match self.api_client.read(NODES, &path).await {
                 Ok(object) => {
                     let label = object["metadata"]["labels"][LABEL].as_str();
                     label.and_then(|text| text.parse().ok())
                 }
-                Err(ClusterError::Forbidden { .. } | ClusterError::Missing { .. }) => None,
+                Err(KubernetesApiError::Forbidden { .. } | KubernetesApiError::Missing { .. }) => {
+                    None
+                }
                 // The next listing asks again.
                 Err(_) => return,
             };

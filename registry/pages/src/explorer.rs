@@ -10,7 +10,7 @@ use axum::{
     routing::get,
 };
 
-use crate::{File, files::EXPLORER, redirect_to_view, serve};
+use crate::{StaticWebFile, files::EXPLORER, redirect_to_view, serve};
 
 /// Returns the routes of the page's files, and of the links that wallets build.
 pub fn routes<S: Clone + Send + Sync + 'static>() -> Router<S> {
@@ -36,7 +36,7 @@ pub fn page_or(greeting: &'static str, request: &HeaderMap) -> Response {
 }
 
 async fn file(uri: Uri, request: HeaderMap) -> Response {
-    match File::at(uri.path()) {
+    match StaticWebFile::at(uri.path()) {
         Some(file) => serve(file, None, &request),
         None => StatusCode::NOT_FOUND.into_response(),
     }

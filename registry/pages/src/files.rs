@@ -12,15 +12,15 @@ const SCRIPT: &str = "text/javascript; charset=utf-8";
 
 /// A page, or a file that a page loads.
 #[derive(Debug)]
-pub struct File {
+pub struct StaticWebFile {
     name: &'static str,
     pub(crate) media_type: &'static str,
-    pub(crate) text: &'static str,
+    pub(crate) content: &'static str,
     /// Entity tag, which changes with the text.
-    pub(crate) tag: String,
+    pub(crate) etag: String,
 }
 
-impl File {
+impl StaticWebFile {
     /// Returns the file that a page loads from this path.
     pub fn at(path: &str) -> Option<&'static Self> {
         let name = path.strip_prefix(FILES_PATH)?;
@@ -31,15 +31,15 @@ impl File {
         Self {
             name,
             media_type,
-            text,
-            tag: etag::of(text),
+            content: text,
+            etag: etag::of(text),
         }
     }
 }
 
 macro_rules! included {
     ($name:expr, $media_type:expr) => {
-        File::new(
+        StaticWebFile::new(
             $name,
             $media_type,
             include_str!(concat!("../../src/dashboard/", $name)),
@@ -54,14 +54,15 @@ macro_rules! modules {
 }
 
 /// The registry's page, of which the explorer is one view.
-pub static DASHBOARD: LazyLock<File> = LazyLock::new(|| included!("index.html", HTML));
+pub static DASHBOARD: LazyLock<StaticWebFile> = LazyLock::new(|| included!("index.html", HTML));
 /// The reference of the registry's API.
-pub static REFERENCE: LazyLock<File> = LazyLock::new(|| included!("reference.html", HTML));
+pub static REFERENCE: LazyLock<StaticWebFile> = LazyLock::new(|| included!("reference.html", HTML));
 /// The explorer as a page of its own.
-pub(crate) static EXPLORER: LazyLock<File> = LazyLock::new(|| included!("explorer.html", HTML));
+pub(crate) static EXPLORER: LazyLock<StaticWebFile> =
+    LazyLock::new(|| included!("explorer.html", HTML));
 
 /// The style sheets, the icon and the scripts that the pages load.
-static ASSETS: LazyLock<Vec<File>> = LazyLock::new(|| {
+static ASSETS: LazyLock<Vec<StaticWebFile>> = LazyLock::new(|| {
     let styles_and_icon = [
         included!("style.css", STYLE),
         included!("explorer.css", STYLE),

@@ -13,15 +13,15 @@ use axum::{
     response::{IntoResponse, Redirect, Response},
 };
 
-pub use self::files::{DASHBOARD, File, REFERENCE};
+pub use self::files::{DASHBOARD, REFERENCE, StaticWebFile};
 
 /// Answers with a file, or with 304 if the browser has it. `other_server` is a source, in the terms
 /// of a Content-Security-Policy, that the page may call beside its own server.
-pub fn serve(file: &File, other_server: Option<&str>, request: &HeaderMap) -> Response {
+pub fn serve(file: &StaticWebFile, other_server: Option<&str>, request: &HeaderMap) -> Response {
     let policy = content_policy(other_server);
     let headers = [
         (header::CONTENT_TYPE, file.media_type),
-        (header::ETAG, file.tag.as_str()),
+        (header::ETAG, file.etag.as_str()),
         // Browsers must revalidate, so that they show the page of a newer release at once.
         (header::CACHE_CONTROL, "no-cache"),
         (header::CONTENT_SECURITY_POLICY, policy.as_str()),
@@ -29,10 +29,10 @@ pub fn serve(file: &File, other_server: Option<&str>, request: &HeaderMap) -> Re
         (header::REFERRER_POLICY, "no-referrer"),
     ];
 
-    if etag::is_cached(request, &file.tag) {
+    if etag::is_cached(request, &file.etag) {
         (StatusCode::NOT_MODIFIED, headers).into_response()
     } else {
-        (headers, file.text).into_response()
+        (headers, file.content).into_response()
     }
 }
 

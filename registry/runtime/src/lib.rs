@@ -24,7 +24,7 @@ use futures::future::{BoxFuture, FutureExt, ready};
 use strum::IntoStaticStr;
 use tokio::sync::mpsc;
 
-pub use node::{NodeFile, ReaderSpec, crash_of, node_settings, settings_digest};
+pub use node::{BlockReaderSpec, NodeFile, crash_of, node_settings, settings_digest};
 
 /// File with the key in a node's data directory.
 pub const KEY_FILE: &str = "node.key";
@@ -33,7 +33,7 @@ pub const CHANGE_QUEUE: usize = 256;
 
 /// A request to a runtime.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Attempt {
+pub enum RuntimeOperation {
     /// Start a node.
     Start(NodeId),
     /// Stop a node.
@@ -61,7 +61,7 @@ pub enum Attempt {
     Lease,
 }
 
-impl fmt::Display for Attempt {
+impl fmt::Display for RuntimeOperation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Start(node) => write!(f, "starting {node}"),
@@ -79,7 +79,7 @@ impl fmt::Display for Attempt {
     }
 }
 
-impl Attempt {
+impl RuntimeOperation {
     /// Returns the error of this attempt.
     pub fn failed(&self, fault: impl Into<RuntimeFault>) -> RuntimeError {
         RuntimeError {
@@ -244,7 +244,7 @@ impl RuntimeFault {
 #[error("{attempt}: {fault}")]
 pub struct RuntimeError {
     /// The request.
-    pub attempt: Attempt,
+    pub attempt: RuntimeOperation,
     /// The fault.
     pub fault: RuntimeFault,
 }
@@ -306,9 +306,12 @@ pub trait Runtime: Send + Sync {
 
     /// Starts a reader, which serves the blocks of a stopped node, unless one is running. A reader
     /// cannot change the data, and exits by itself when the registry has no use for it.
-    fn start_reader<'a>(&'a self, spec: &'a ReaderSpec) -> BoxFuture<'a, Result<(), RuntimeError>> {
+    fn start_reader<'a>(
+        &'a self,
+        spec: &'a BlockReaderSpec,
+    ) -> BoxFuture<'a, Result<(), RuntimeError>> {
         ready(Err(
-            Attempt::Read(spec.node.clone()).failed(RuntimeFault::Disabled)
+            RuntimeOperation::Read(spec.node.clone()).failed(RuntimeFault::Disabled)
         ))
         .boxed()
     }
@@ -331,7 +334,10 @@ pub trait Runtime: Send + Sync {
     /// Replaces the lease, atomically and durably. The lease is stored with the nodes' data, so no
     /// backup of the registry contains it.
     fn store_lease<'a>(&'a self, _text: &'a str) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        ready(Err(Attempt::Lease.failed(RuntimeFault::LeaseUnsupported))).boxed()
+        ready(Err(
+            RuntimeOperation::Lease.failed(RuntimeFault::LeaseUnsupported)
+        ))
+        .boxed()
     }
 
     /// Lists every instance of this network, running or not, including the instances that an

@@ -22,17 +22,17 @@ const ARCHIVE_NODE_SETTINGS: [(&str, &str); 3] = [
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeFile {
     /// Name of the variable.
-    pub setting: String,
+    pub variable_name: String,
     /// Where the registry finds the file.
-    pub path: PathBuf,
+    pub source_path: PathBuf,
     /// Whether nodes notice a new content without a restart.
-    pub is_reloaded: bool,
+    pub is_hot_reloaded: bool,
 }
 
 impl NodeFile {
     /// Returns the name of a node's copy.
     pub fn name(&self) -> String {
-        self.setting.to_lowercase()
+        self.variable_name.to_lowercase()
     }
 
     /// Returns the content.
@@ -40,23 +40,24 @@ impl NodeFile {
     /// # Errors
     /// When the file cannot be read.
     pub fn read(&self) -> Result<Vec<u8>, RuntimeFault> {
-        let text = axolotl_userfile::read(&self.path).map_err(RuntimeFault::file(&self.path))?;
+        let text = axolotl_userfile::read(&self.source_path)
+            .map_err(RuntimeFault::file(&self.source_path))?;
         Ok(text.into_bytes())
     }
 }
 
 /// A reader to be started: it offers the blocks in the data of a node to the registry.
 #[derive(Clone, Debug)]
-pub struct ReaderSpec {
+pub struct BlockReaderSpec {
     /// The node.
     pub node: NodeId,
     /// Lets the reader offer blocks to this process of the registry, and nothing else.
-    pub token: Token,
+    pub block_offer_token: Token,
     /// Path of the program, or its image; `None`: the one of the settings.
-    pub release: Option<String>,
+    pub program_or_image: Option<String>,
 }
 
-impl ReaderSpec {
+impl BlockReaderSpec {
     /// The environment variable with the reader's token. The token is not passed in a file, because
     /// a reader may run an earlier release that does not support one.
     pub const TOKEN_VARIABLE: &str = "READER_TOKEN";
@@ -71,7 +72,10 @@ impl ReaderSpec {
     pub fn environment(&self, registry_url: &str) -> [(&'static str, String); 2] {
         [
             ("REGISTRY_URL", registry_url.to_owned()),
-            (Self::TOKEN_VARIABLE, self.token.reveal().to_string()),
+            (
+                Self::TOKEN_VARIABLE,
+                self.block_offer_token.reveal().to_string(),
+            ),
         ]
     }
 }
@@ -79,10 +83,10 @@ impl ReaderSpec {
 /// Returns a digest that changes when nodes need a restart to get their settings.
 pub fn settings_digest(environment: &[(String, String)], files: &[NodeFile]) -> String {
     // The content of a file that nodes reload is left out, because changing it needs no restart.
-    let content = |file: &NodeFile| file.read().ok().filter(|_| !file.is_reloaded);
+    let content = |file: &NodeFile| file.read().ok().filter(|_| !file.is_hot_reloaded);
     let files: Vec<_> = files
         .iter()
-        .map(|file| (&file.setting, content(file)))
+        .map(|file| (&file.variable_name, content(file)))
         .collect();
     hex::encode(Hash::sha256(format!("{environment:?}{files:?}").as_bytes()).0)
 }

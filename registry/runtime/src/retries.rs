@@ -14,16 +14,20 @@ const MAX_NODES: usize = 1_024;
 
 /// Consecutive failures of one kind of call, by node.
 #[derive(Debug, Default)]
-pub struct Retries(Mutex<BTreeMap<NodeId, u32>>);
+pub struct NodeFailureCounts(Mutex<BTreeMap<NodeId, u32>>);
 
-impl Retries {
+impl NodeFailureCounts {
     /// Returns whether the last attempt for a node failed.
     pub fn has_failed(&self, node: &NodeId) -> bool {
         self.0.lock().contains_key(node)
     }
 
     /// Records the result of an attempt. Returns its error, if that deserves a warning now.
-    pub fn lasting<'a, T, E>(&self, node: &NodeId, result: &'a Result<T, E>) -> Option<&'a E> {
+    pub fn record_attempt<'a, T, E>(
+        &self,
+        node: &NodeId,
+        result: &'a Result<T, E>,
+    ) -> Option<&'a E> {
         let mut counts = self.0.lock();
 
         // A success resets the count, because only a failure inserts it again.
@@ -44,11 +48,11 @@ mod tests {
 
     #[test]
     fn only_the_third_failure_in_a_row_is_a_warning() {
-        let (retries, node) = (Retries::default(), NodeId::numbered(1));
+        let (retries, node) = (NodeFailureCounts::default(), NodeId::numbered(1));
         let results = [Err(1), Err(2), Ok(()), Err(3), Err(4), Err(5), Err(6)];
         let warned = results
             .iter()
-            .filter_map(|result| retries.lasting(&node, result));
+            .filter_map(|result| retries.record_attempt(&node, result));
         assert_eq!(warned.collect::<Vec<_>>(), [&5]);
     }
 }

@@ -37,7 +37,7 @@ use axolotl_service::user_file;
 use axolotl_storage::genesis_file::{GenesisSummary, is_large, read_genesis};
 use serde::de::DeserializeOwned;
 
-pub use self::carry_over::{accept_loss, carry_over, with_trails_of};
+pub use self::carry_over::{accept_loss, carry_over, merge_audit_trails};
 
 /// Returns the path of the file that appoints the authority key, which is needed if the genesis
 /// names a different key.
@@ -60,24 +60,24 @@ pub fn read_appointment(path: &Path) -> anyhow::Result<Option<Box<Appointment>>>
 
 /// The files that prove a key to be the chain's authority. The key in the genesis needs no proof.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Credentials<'a> {
+pub struct AuthorityProofFiles<'a> {
     /// The appointment. If owners made it, the file also contains the chain's epoch records.
-    pub appointment: Option<&'a Path>,
+    pub appointment_file: Option<&'a Path>,
     /// All records since the genesis.
-    pub records: Option<&'a Path>,
+    pub epoch_records_file: Option<&'a Path>,
     /// The record of a restart.
-    pub restart: Option<&'a Path>,
+    pub restart_record_file: Option<&'a Path>,
 }
 
-impl Credentials<'_> {
+impl AuthorityProofFiles<'_> {
     /// Returns the verified epoch records since the genesis, or an empty list if no file has any.
     ///
     /// # Errors
     /// When a file cannot be read, or a record does not follow the one before it.
     pub fn records(&self, document: &GenesisDocument) -> anyhow::Result<Vec<SignedRecord>> {
-        let (file, records) = match (self.records, self.appointment) {
+        let (file, records) = match (self.epoch_records_file, self.appointment_file) {
             (Some(file), _) => (file, read_json(file)?),
-            (None, Some(file)) if self.restart.is_none() && file.exists() => (
+            (None, Some(file)) if self.restart_record_file.is_none() && file.exists() => (
                 file,
                 read_json::<AppointmentFile>(file)
                     .context("expected the file that `appoint` wrote")?
@@ -99,7 +99,7 @@ impl Credentials<'_> {
 
     /// Returns the newest epoch record in these files, or else the record of the first epoch.
     fn newest_record(&self, document: &GenesisDocument) -> anyhow::Result<EpochRecord> {
-        let newest = match self.restart {
+        let newest = match self.restart_record_file {
             Some(file) => Some(read_json(file)?),
             None => self.records(document)?.pop(),
         };
@@ -126,7 +126,7 @@ pub fn adopt(
     key_file: &Path,
     genesis: &Path,
     key_backup: &Path,
-    credentials: Credentials<'_>,
+    credentials: AuthorityProofFiles<'_>,
     password: Option<&str>,
 ) -> anyhow::Result<GenesisDocument> {
     let key = read_key(key_backup, password)?
@@ -151,11 +151,11 @@ pub fn adopt(
 ///
 /// # Errors
 /// As [`adopt`].
-pub fn adopt_outside(
+pub fn adopt_with_external_signer(
     data_dir: &Path,
     genesis: &Path,
     key: PublicKey,
-    credentials: Credentials<'_>,
+    credentials: AuthorityProofFiles<'_>,
 ) -> anyhow::Result<GenesisDocument> {
     let signer = AuthoritySigner::Outside(key);
     adopt_with_signer(data_dir, genesis, credentials, &signer, |_| Ok(()))
@@ -234,7 +234,7 @@ pub fn set_aside_unused(data_dir: &Path, authority: PublicKey) -> anyhow::Result
 fn adopt_with_signer(
     data_dir: &Path,
     genesis: &Path,
-    credentials: Credentials<'_>,
+    credentials: AuthorityProofFiles<'_>,
     signer: &AuthoritySigner,
     save_key: impl FnOnce(&KeyPair) -> Result<(), SecretError>,
 ) -> anyhow::Result<GenesisDocument> {
@@ -257,7 +257,7 @@ fn adopt_with_signer(
 
     let newest = credentials.newest_record(&document)?;
     let appointment = credentials
-        .appointment
+        .appointment_file
         .map(read_appointment)
         .transpose()?
         .flatten();
@@ -316,7 +316,7 @@ fn adopt_with_signer(
     if let Some(head) = &large_genesis {
         copy_text(genesis, &data_dir.join(GENESIS_FILE))?;
         ensure!(
-            head.is_of(genesis)?,
+            head.is_file_unchanged(genesis)?,
             "{}: it changed while it was read; repeat the command when it is complete",
             genesis.display()
         );
@@ -389,7 +389,7 @@ pub fn adopt_restart(
     Ok(())
 }
 
-/// Advances the store of an adopted chain to the newest of [these records](Credentials::records).
+/// Advances the store of an adopted chain to the newest of [these records](AuthorityProofFiles::epoch_records_file).
 /// Repeating the call changes nothing.
 ///
 /// # Errors
@@ -445,7 +445,14 @@ mod tests {
         let (data, key) = (dir.join("data"), dir.join("key"));
         write_key(&key, authority, None).unwrap();
         let (copy, genesis) = (data.join("authority_key"), dir.join("genesis.json"));
-        let document = adopt(&data, &copy, &genesis, &key, Credentials::default(), None);
+        let document = adopt(
+            &data,
+            &copy,
+            &genesis,
+            &key,
+            AuthorityProofFiles::default(),
+            None,
+        );
         (data, document.unwrap())
     }
 
@@ -463,7 +470,7 @@ mod tests {
             &path("data/authority_key"),
             &path("genesis.json"),
             &path("other"),
-            Credentials::default(),
+            AuthorityProofFiles::default(),
             None,
         );
         let wrong = wrong.unwrap_err().to_string();
@@ -474,7 +481,7 @@ mod tests {
                 &path("data/authority_key"),
                 &path("genesis.json"),
                 &path("key"),
-                Credentials::default(),
+                AuthorityProofFiles::default(),
                 None,
             );
             assert_eq!(done.unwrap().hash(), hash);
@@ -507,7 +514,7 @@ mod tests {
             &path("begun/authority_key"),
             &path("genesis.json"),
             &path("key"),
-            Credentials::default(),
+            AuthorityProofFiles::default(),
             None,
         );
         assert!(
@@ -519,7 +526,7 @@ mod tests {
     }
 
     #[test]
-    fn a_store_continues_with_the_newest_epoch_of_its_chain() {
+    fn a_rebuilt_store_continues_from_the_newest_of_the_supplied_epoch_records() {
         let dir = tempfile::tempdir().unwrap();
         let path = |name: &str| dir.path().join(name);
         let authority = KeyPair::from_seed(&[9; 32]);
@@ -540,9 +547,9 @@ mod tests {
             let file = path("records.json");
             adopt_records(
                 &data,
-                Credentials {
-                    records: Some(&file),
-                    ..Credentials::default()
+                AuthorityProofFiles {
+                    epoch_records_file: Some(&file),
+                    ..AuthorityProofFiles::default()
                 }
                 .records(&document)?,
             )
@@ -558,7 +565,7 @@ mod tests {
     }
 
     #[test]
-    fn a_store_continues_with_the_validators_of_a_restart() {
+    fn a_rebuilt_store_takes_its_validators_from_the_record_of_a_chain_restart() {
         let dir = tempfile::tempdir().unwrap();
         let path = |name: &str| dir.path().join(name);
         let authority = KeyPair::from_seed(&[9; 32]);

@@ -10,15 +10,15 @@ use anyhow::{Context, bail};
 use axolotl_common::PublicKey;
 use axolotl_registry::{
     authority::load_or_make_key,
-    duties::Duties,
-    http::{self, Api},
+    duties::BackgroundTaskSetup,
+    http::{self, ApiState},
     join_token,
     runtime::change_queue,
-    service::{Registry, Setup},
-    signing::AuthorityKey,
+    service::{Registry, RegistrySetup},
+    signing::AuthorityKeyLocation,
     store::Store,
 };
-use axolotl_registry_core::{AuthoritySigner, ClusterRules, CoreSettings, Warning};
+use axolotl_registry_core::{AuthoritySigner, ClusterRules, CoreSettings, OperatorWarning};
 use axolotl_service::{control_socket, password};
 use futures::future::BoxFuture;
 use tokio::task::JoinSet;
@@ -28,7 +28,7 @@ use crate::{
     adopt::{appointment_path, read_appointment},
     archiver,
     cluster_backup::open_store,
-    config::{Config, GenesisConfig, Prepared, RuntimeKind},
+    config::{Config, GenesisConfig, PreparedGenesis, RuntimeKind},
     restored_from,
 };
 
@@ -38,7 +38,7 @@ pub struct App {
     address: SocketAddr,
     tls_address: Option<SocketAddr>,
     tasks: JoinSet<()>,
-    tokens: AccessTokens,
+    access_tokens: AccessTokens,
 }
 
 impl App {
@@ -68,9 +68,9 @@ impl App {
         let store_id = store.store_id()?;
         let chain = store.genesis()?.map(|genesis| genesis.read()).transpose()?;
 
-        let Prepared {
+        let PreparedGenesis {
             template,
-            differences,
+            differences_from_stored: differences,
         } = {
             let genesis = config.genesis.clone();
             let data_dir = config.data_dir.clone();
@@ -115,33 +115,38 @@ impl App {
         let listeners = Listeners::bind(&config, &derived.ca)?;
         let (address, tls_address) = listeners.addresses();
 
-        config.backups.settings.remove_stale(&config.data_dir);
-        config.deprecated.warn();
+        config
+            .backups
+            .settings_origin
+            .remove_stale(&config.data_dir);
+        config.deprecated_args.warn();
 
         let join_token_file = config.data_dir.join("join_token");
-        let shared_token_file = config.deprecated.join_token_file();
-        let setup = Setup {
-            core: CoreSettings {
+        let shared_token_file = config.deprecated_args.join_token_file();
+        let setup = RegistrySetup {
+            core_settings: CoreSettings {
                 rules: ClusterRules {
                     genesis_template_differences: differences,
-                    ..config.rules.clone()
+                    ..config.cluster_rules.clone()
                 },
                 genesis: template,
                 authority: match authority {
-                    AuthorityKey::Here(key) => AuthoritySigner::Key(key),
-                    AuthorityKey::Outside(command) => AuthoritySigner::Outside(command.public()),
+                    AuthorityKeyLocation::Here(key) => AuthoritySigner::Key(key),
+                    AuthorityKeyLocation::Outside(command) => {
+                        AuthoritySigner::Outside(command.public())
+                    }
                 },
                 appointment,
             },
             token_key: join_token::import(
                 &mut store,
-                derived.tokens,
+                derived.token_key,
                 &join_token_file,
                 shared_token_file.as_deref(),
             )?,
-            signing: config.signing.clone(),
+            signing_command: config.signing_command.clone(),
             join_token_file,
-            shared_token_file,
+            shared_join_token_file: shared_token_file,
             admin_token: tokens.admin.clone(),
             read_token: tokens.read.clone(),
         };
@@ -152,43 +157,44 @@ impl App {
         let started = *registry.newest_event().borrow();
 
         tracing::info!(%address, authority = %registry.authority_key(), "listening on http://{address}");
-        if config.rules.open_registration {
+        if config.cluster_rules.open_registration {
             tracing::warn!(
                 "REGISTRATION=open: any node that reaches this port may connect to the network; set \
                  REGISTRATION=token for anything but a trial"
             );
         }
-        if config.rules.exposes_plain_http {
-            tracing::warn!("{}", Warning::PlainHttp);
+        if config.cluster_rules.exposes_plain_http {
+            tracing::warn!("{}", OperatorWarning::PlainHttp);
         }
 
         let mut tasks = JoinSet::new();
         let (changes, change_receiver) = change_queue();
         let runtime =
             runtimes::make(&config, store_id, address, &registry, &changes, &mut tasks).await?;
-        let duties = Duties {
+        let duties = BackgroundTaskSetup {
             runtime: Arc::clone(&runtime),
-            changes: change_receiver,
-            scale_interval: config.scale_interval,
-            has_stored_lease: config.replica.is_some() && !config.rules.uses_leadership_lease,
-            signing: config.signing.clone(),
+            runtime_changes: change_receiver,
+            reconcile_interval: config.max_reconcile_interval,
+            has_stored_lease: config.replica.is_some()
+                && !config.cluster_rules.uses_leadership_lease,
+            signing_command: config.signing_command.clone(),
             alerts: config.alerts,
-            started,
-            traces: config.traces,
+            first_alert_event_id: started,
+            trace_collector_url: config.trace_collector_url,
         };
         duties.start(&registry, &mut tasks).await?;
 
-        let api = Api::new(
+        let api = ApiState::new(
             registry.clone(),
             runtime,
-            config.gateway.clone(),
-            config.hosts.clone(),
+            config.gateway_address.clone(),
+            config.own_hosts.clone(),
             config.backups.clone(),
         );
         tasks.spawn(api.publish_live());
         let router = http::router(api);
-        let control_router = http::operators_router(&tokens.admin, router.clone());
-        let ending = registry.ending().clone();
+        let control_router = http::control_socket_router(&tokens.admin, router.clone());
+        let ending = registry.shutdown_token().clone();
         tasks.spawn(control_socket::serve(
             config.data_dir.clone(),
             control_router,
@@ -209,11 +215,11 @@ impl App {
         if let Some(address) = tls_address {
             tracing::info!(%address, "other machines find the registry at https://…:{}", address.port());
         }
-        listeners.serve(&mut tasks, router, registry.ending());
+        listeners.serve(&mut tasks, router, registry.shutdown_token());
 
         // Hold a sender, so that the queue of changes stays open while the reconciler listens.
         tasks.spawn({
-            let ending = registry.ending().clone();
+            let ending = registry.shutdown_token().clone();
             async move {
                 ending.cancelled().await;
                 drop(changes);
@@ -225,7 +231,7 @@ impl App {
             address,
             tls_address,
             tasks,
-            tokens,
+            access_tokens: tokens,
         })
     }
 
@@ -258,9 +264,9 @@ impl App {
     fn run(mut self, stop: BoxFuture<'_, ()>) -> BoxFuture<'_, anyhow::Result<()>> {
         Box::pin(async move {
             // Keep the tokens following their files: the block captures only the fields it names.
-            let _tokens = self.tokens;
+            let _tokens = self.access_tokens;
 
-            let ending = self.registry.ending().clone();
+            let ending = self.registry.shutdown_token().clone();
             tokio::select! {
                 () = stop => tracing::info!("the registry is shutting down; its nodes keep running"),
                 () = ending.cancelled() => {}
@@ -275,7 +281,7 @@ impl App {
                 ended.context("a registry task failed")?;
             }
 
-            if let Some(why) = self.registry.fatal() {
+            if let Some(why) = self.registry.fatal_error() {
                 anyhow::bail!("{why}");
             }
             self.registry.close().await?;
@@ -289,13 +295,13 @@ impl App {
 pub(crate) fn authority_key(
     config: &Config,
     stored_key: Option<PublicKey>,
-) -> anyhow::Result<AuthorityKey> {
+) -> anyhow::Result<AuthorityKeyLocation> {
     let file = &config.authority_key_file;
-    let Some(command) = config.signing.clone() else {
-        let password = password::of_keys(config.key_password_file.as_deref())?;
+    let Some(command) = config.signing_command.clone() else {
+        let password = password::read_key_password(config.key_password_file.as_deref())?;
         let password = password.as_ref().map(|password| password.as_str());
         let key = load_or_make_key(file, password, stored_key)?;
-        return Ok(AuthorityKey::Here(key));
+        return Ok(AuthorityKeyLocation::Here(key));
     };
 
     if let Some(expected) = stored_key.filter(|known| *known != command.public()) {
@@ -311,7 +317,7 @@ pub(crate) fn authority_key(
             file.display()
         );
     }
-    Ok(AuthorityKey::Outside(command))
+    Ok(AuthorityKeyLocation::Outside(command))
 }
 
 /// Creates the data directory, which only its owner may access.

@@ -53,7 +53,7 @@ impl fmt::Debug for ArchiverCommand {
 
 /// Keeps the archiver running from the genesis until the registry ends.
 pub(crate) async fn supervise(command: ArchiverCommand, registry: Registry) {
-    let ending = registry.ending();
+    let ending = registry.shutdown_token();
     let Some(Ok(())) = ending.run_until_cancelled(await_genesis(&registry)).await else {
         return;
     };
@@ -128,7 +128,11 @@ async fn run(
         let line = forward_log(stderr).await;
         child.wait().await.map(|status| (status, line))
     });
-    if let Some(exit) = registry.ending().run_until_cancelled(&mut exited).await {
+    if let Some(exit) = registry
+        .shutdown_token()
+        .run_until_cancelled(&mut exited)
+        .await
+    {
         return exit.map(Some);
     }
 

@@ -31,12 +31,12 @@ const MAX_TRAIL_BYTES: usize = 128 << 10;
 
 /// The files beside the store that a backup holds.
 #[derive(Clone, Debug)]
-pub(crate) struct IdentityFiles {
+pub(crate) struct AuthorityIdentityFiles {
     authority_key: PathBuf,
     appointment: PathBuf,
 }
 
-impl IdentityFiles {
+impl AuthorityIdentityFiles {
     pub(crate) fn of(config: &Config) -> Self {
         Self {
             authority_key: config.authority_key_file.clone(),
@@ -119,7 +119,7 @@ pub(crate) async fn open_store(config: &Config) -> anyhow::Result<Store> {
             .context("looking for the registry's in-cluster backup")?;
 
         if let Some(files) = backup {
-            IdentityFiles::of(config)
+            AuthorityIdentityFiles::of(config)
                 .restore(&files, &mut store)
                 .context("the registry's in-cluster backup")?;
             tracing::warn!(

@@ -7,10 +7,12 @@ use std::{sync::Arc, time::Duration};
 
 use axolotl_registry::service::{Registry, ServiceError, wall_ms};
 use axolotl_registry_core::kernel::membership::disruption::DisruptionBudget;
-use axolotl_registry_kubernetes::{BackupFiles, KubernetesRuntime, Lease, Renewal};
+use axolotl_registry_kubernetes::{
+    BackupFiles, KubernetesLease, KubernetesRuntime, LeaseRenewalOutcome,
+};
 use tokio::time::sleep;
 
-use crate::cluster_backup::IdentityFiles;
+use crate::cluster_backup::AuthorityIdentityFiles;
 
 /// Interval at which the budget and roles are reconciled even if no change was announced, and at
 /// which the renewal of tokens is retried.
@@ -26,7 +28,7 @@ const BACKUP_PAUSE: Duration = Duration::from_secs(2);
 pub(crate) async fn perform(
     runtime: Arc<KubernetesRuntime>,
     registry: Registry,
-    identity_files: IdentityFiles,
+    identity_files: AuthorityIdentityFiles,
     is_replica: bool,
 ) {
     let ended = tokio::try_join!(
@@ -54,7 +56,7 @@ async fn keep_lease(
     let mut lease = runtime.lease(own_start);
     if is_replica {
         // The shared store has fenced earlier starts, so their lease can be taken at once.
-        lease.succeed(
+        lease.set_fenced_holders(
             &registry
                 .with_core(|core, _| core.recovery().durable().registry_starts.clone())
                 .await?,
@@ -63,14 +65,14 @@ async fn keep_lease(
 
     let mut was_held = None;
     let mut ballot_to_write = None;
-    while !registry.ending().is_cancelled() {
+    while !registry.shutdown_token().is_cancelled() {
         let sent_at = registry.now();
         // Offer each ballot only once. After a failed renewal another registry may have acted, so
         // the core must decide again.
         match lease.renew(wall_ms(), ballot_to_write.take()).await {
-            Ok(Renewal { is_held, ballot }) => {
+            Ok(LeaseRenewalOutcome { is_held, ballot }) => {
                 let until = if is_held {
-                    sent_at + Lease::TRUSTED
+                    sent_at + KubernetesLease::TRUSTED
                 } else {
                     sent_at
                 };
@@ -84,8 +86,8 @@ async fn keep_lease(
             Err(error) => tracing::debug!(%error, "the lease was not renewed; tried again"),
         }
         tokio::select! {
-            () = registry.ending().cancelled() => {}
-            () = sleep(Lease::INTERVAL) => {}
+            () = registry.shutdown_token().cancelled() => {}
+            () = sleep(KubernetesLease::INTERVAL) => {}
         }
     }
 
@@ -101,7 +103,7 @@ async fn renew_tokens(
     runtime: &KubernetesRuntime,
     registry: &Registry,
 ) -> Result<(), ServiceError> {
-    while !registry.ending().is_cancelled() {
+    while !registry.shutdown_token().is_cancelled() {
         if registry.holds_lease().await? {
             match runtime.renew_tokens().await {
                 Ok(()) => break,
@@ -111,7 +113,7 @@ async fn renew_tokens(
             }
         }
         tokio::select! {
-            () = registry.ending().cancelled() => {}
+            () = registry.shutdown_token().cancelled() => {}
             () = sleep(RECONCILE_INTERVAL) => {}
         }
     }
@@ -127,7 +129,7 @@ async fn keep_budget(runtime: &KubernetesRuntime, registry: &Registry) -> Result
     let mut budget = runtime.budget();
     let mut last_applied = None;
 
-    while !registry.ending().is_cancelled() {
+    while !registry.shutdown_token().is_cancelled() {
         changed.mark_unchanged();
         if registry.holds_lease().await? {
             let wanted = registry
@@ -155,7 +157,7 @@ async fn keep_budget(runtime: &KubernetesRuntime, registry: &Registry) -> Result
             }
         }
         tokio::select! {
-            () = registry.ending().cancelled() => {}
+            () = registry.shutdown_token().cancelled() => {}
             _ = changed.changed() => sleep(RECONCILE_PAUSE).await,
             () = sleep(RECONCILE_INTERVAL) => {}
         }
@@ -174,7 +176,7 @@ async fn report_events(
 
     loop {
         tokio::select! {
-            () = registry.ending().cancelled() => return Ok(()),
+            () = registry.shutdown_token().cancelled() => return Ok(()),
             changed = newest.changed() => if changed.is_err() { return Ok(()) },
         }
         newest.mark_unchanged();
@@ -201,13 +203,13 @@ async fn report_events(
 async fn keep_backup(
     runtime: &KubernetesRuntime,
     registry: &Registry,
-    identity_files: &IdentityFiles,
+    identity_files: &AuthorityIdentityFiles,
 ) -> Result<(), ServiceError> {
     // Every change that is worth a backup produces an event.
     let mut newest = registry.newest_event();
     let mut last_backup = BackupFiles::new();
 
-    while !registry.ending().is_cancelled() {
+    while !registry.shutdown_token().is_cancelled() {
         newest.mark_unchanged();
         let has_chain = registry.membership().await?.genesis_hash.is_some();
         if has_chain && registry.holds_lease().await? {
@@ -237,7 +239,7 @@ async fn keep_backup(
             sleep(BACKUP_PAUSE).await;
         };
         tokio::select! {
-            () = registry.ending().cancelled() => {}
+            () = registry.shutdown_token().cancelled() => {}
             () = next_backup_due => {}
         }
     }

@@ -23,8 +23,8 @@ use axolotl_service::{
     telemetry::{LogFormat, parse_filter},
 };
 use axolotl_settings::{
-    Faults, Role, Service, Sources, Values,
-    marks::{Chart, Input, NonEmpty, Security, Unused},
+    ConfigurationFaults, Role, Service, SettingSources, Values,
+    marks::{HelmValueMark, InputFileMark, NonEmptyMark, SecurityMark, UnusedByLauncherMark},
     node_env,
     path::is_pipe,
     plan, value,
@@ -57,10 +57,10 @@ pub use archiver::ArchiverArgs;
 pub use backups::OnlineBackupArgs;
 pub(crate) use docker::is_name;
 pub use docker::{DockerArgs, DockerConfig, DockerFilterArgs};
-pub use engines::EngineConfig;
+pub use engines::DockerEngineConfig;
 
 pub use gateway::GatewayArgs;
-pub use genesis::{GenesisArgs, GenesisConfig, Prepared};
+pub use genesis::{GenesisArgs, GenesisConfig, PreparedGenesis};
 pub use hosts::HostArgs;
 pub use kubernetes::{KubernetesArgs, KubernetesConfig};
 pub use limits::NodeLimits;
@@ -85,11 +85,11 @@ const RUNTIMES: [(&str, RuntimeKind); 4] = [
 pub struct ServeArgs {
     /// Port of the HTTP API.
     #[arg(long, env = "PORT", default_value = "9090")]
-    #[arg(value_parser = value::port(), add = Unused::always("the registry's port is REGISTRY_PORT"), add = Chart(""))]
+    #[arg(value_parser = value::port(), add = UnusedByLauncherMark::always("the registry's port is REGISTRY_PORT"), add = HelmValueMark(""))]
     pub port: u16,
     /// Address to listen on; local nodes that the registry starts listen there too.
     #[arg(long, env = "BIND_ADDR", default_value = "127.0.0.1")]
-    #[arg(value_parser = value::ip(), add = Unused::LISTENER, add = Chart("ipv6"))]
+    #[arg(value_parser = value::ip(), add = UnusedByLauncherMark::LISTENER, add = HelmValueMark("ipv6"))]
     pub bind_addr: IpAddr,
     /// Minimum number of nodes when scaling.
     #[arg(long, env = "MIN_NODES", default_value = "2", value_parser = value::at_least(1_usize))]
@@ -103,19 +103,19 @@ pub struct ServeArgs {
     pub target_nodes: Option<usize>,
     /// Synced non-voting nodes that are kept to replace validators at once, 0 to 16.
     #[arg(long, env = "SPARE_NODES", default_value = "0")]
-    #[arg(value_parser = value::within("a whole number", 0..=MAX_SPARES), add = Chart("nodes.spares"))]
+    #[arg(value_parser = value::within("a whole number", 0..=MAX_SPARES), add = HelmValueMark("nodes.spares"))]
     pub spare_nodes: u8,
     /// Nodes that must register before the genesis is built.
     #[arg(long, env = "GENESIS_NODES", default_value = "4")]
-    #[arg(value_parser = value::at_least(1_usize), add = Unused::with_processes("use --nodes"))]
+    #[arg(value_parser = value::at_least(1_usize), add = UnusedByLauncherMark::with_processes("use --nodes"))]
     pub genesis_nodes: usize,
     /// Node runtime: process (on this machine), docker (containers), kubernetes (pods) or none (you start the nodes).
     #[arg(long, env = "RUNTIME", default_value = "none")]
-    #[arg(value_parser = value::choice(&RUNTIMES), add = Unused::always("`axolotl up` runs processes, and `axolotl up --docker` containers"), add = Chart(""))]
+    #[arg(value_parser = value::choice(&RUNTIMES), add = UnusedByLauncherMark::always("`axolotl up` runs processes, and `axolotl up --docker` containers"), add = HelmValueMark(""))]
     pub runtime: RuntimeKind,
     /// Registry data directory: store, keys and tokens.
     #[arg(long, env = "DATA_DIR", default_value = "registry-data")]
-    #[arg(add = Unused::DIRECTORY, add = Chart(""))]
+    #[arg(add = UnusedByLauncherMark::DIRECTORY, add = HelmValueMark(""))]
     pub data_dir: PathBuf,
     /// Interval at which nodes send heartbeats.
     #[arg(long, env = "HEALTH_CHECK_INTERVAL", default_value = "5s")]
@@ -137,16 +137,16 @@ pub struct ServeArgs {
     /// validators) or byzantine (as many may be malicious as the chain tolerates; recovery needs that many more
     /// survivors).
     #[arg(long, env = "RECOVERY_TRUST", default_value = "crash")]
-    #[arg(value_parser = value::choice(FaultModel::NAMES), add = Security)]
+    #[arg(value_parser = value::choice(FaultModel::NAMES), add = SecurityMark)]
     pub recovery_trust: FaultModel,
     /// Who may join: token (nodes that have a token) or open (any node that reaches the port). Neither makes a node a
     /// validator.
     #[arg(long, env = "REGISTRATION", default_value = "token", action = ArgAction::Set)]
-    #[arg(value_parser = value::choice(&[("token", false), ("open", true)]), add = Security)]
+    #[arg(value_parser = value::choice(&[("token", false), ("open", true)]), add = SecurityMark)]
     pub registration: bool,
     /// Comma-separated keys of externally managed nodes that may become validators.
     #[arg(long, env = "APPROVED_KEYS", value_delimiter = ',')]
-    #[arg(value_parser = value::parsed::<PublicKey>("a public key, 64 hexadecimal digits"), add = Security)]
+    #[arg(value_parser = value::parsed::<PublicKey>("a public key, 64 hexadecimal digits"), add = SecurityMark)]
     pub approved_keys: Vec<PublicKey>,
     /// Retention period for a replaced validator's data, if space allows; extended while the data may still be needed.
     #[arg(long, env = "KEEP_REPLACED", default_value = "24h")]
@@ -154,17 +154,17 @@ pub struct ServeArgs {
     pub keep_replaced: Duration,
     /// File with the admin token, or lines of `NAME SECRET`, each optionally limited by `archive` or `audit` [default: <DATA_DIR>/admin_token]; created if missing. Reloaded
     /// without a restart.
-    #[arg(long, env = "ADMIN_TOKEN_FILE", add = Input::OrCreated, add = Security, add = NonEmpty)]
+    #[arg(long, env = "ADMIN_TOKEN_FILE", add = InputFileMark::OrCreated, add = SecurityMark, add = NonEmptyMark)]
     pub admin_token_file: Option<PathBuf>,
     /// File with the token required to read /status, /events, /metrics and similar endpoints; created if missing. If
     /// unset, no token is required. Reloaded without a restart.
-    #[arg(long, env = "READ_TOKEN_FILE", add = Input::OrCreated, add = Security, add = NonEmpty)]
+    #[arg(long, env = "READ_TOKEN_FILE", add = InputFileMark::OrCreated, add = SecurityMark, add = NonEmptyMark)]
     pub read_token_file: Option<PathBuf>,
     /// File with the authority key [default: <DATA_DIR>/authority_key]; created on first start.
-    #[arg(long, env = "AUTHORITY_KEY_FILE", add = Input::OrCreated, add = Security, add = NonEmpty)]
+    #[arg(long, env = "AUTHORITY_KEY_FILE", add = InputFileMark::OrCreated, add = SecurityMark, add = NonEmptyMark)]
     pub authority_key_file: Option<PathBuf>,
     /// File whose first line is the password of the authority key; a new key is encrypted with it.
-    #[arg(long, env = "KEY_PASSWORD_FILE", add = Input::File, add = Security, add = NonEmpty)]
+    #[arg(long, env = "KEY_PASSWORD_FILE", add = InputFileMark::File, add = SecurityMark, add = NonEmptyMark)]
     pub key_password_file: Option<PathBuf>,
     /// The authority key behind a program.
     #[command(flatten)]
@@ -185,10 +185,10 @@ pub struct ServeArgs {
     #[command(flatten)]
     pub genesis: GenesisArgs,
     /// RUNTIME=process: node binary [default: `axolotl` next to this binary].
-    #[arg(long, env = "NODE_BINARY", add = Unused::WIRING)]
+    #[arg(long, env = "NODE_BINARY", add = UnusedByLauncherMark::WIRING)]
     pub node_binary: Option<PathBuf>,
     /// RUNTIME=process: directory of the nodes' data and logs [default: <DATA_DIR>/nodes].
-    #[arg(long, env = "NODES_DIR", add = Unused::DIRECTORY, add = NonEmpty)]
+    #[arg(long, env = "NODES_DIR", add = UnusedByLauncherMark::DIRECTORY, add = NonEmptyMark)]
     pub nodes_dir: Option<PathBuf>,
     /// Settings for the registry's nodes only, as KEY=VALUE separated by commas. Most node settings also reach them as plain
     /// variables.
@@ -197,15 +197,15 @@ pub struct ServeArgs {
     /// RUNTIME=process: libp2p port of node1; node k uses this port + k - 1, or the next free one. With 0, here and for
     /// the next two settings, the system chooses a port at each start of a node.
     #[arg(long, env = "P2P_PORT_BASE", default_value = "50051")]
-    #[arg(value_parser = value::port_base_or_any(), add = Unused::WITH_DOCKER)]
+    #[arg(value_parser = value::port_base_or_any(), add = UnusedByLauncherMark::WITH_DOCKER)]
     pub p2p_port_base: u16,
     /// RUNTIME=process: HTTP port of node1.
     #[arg(long, env = "HTTP_PORT_BASE", default_value = "8080")]
-    #[arg(value_parser = value::port_base_or_any(), add = Unused::WITH_DOCKER)]
+    #[arg(value_parser = value::port_base_or_any(), add = UnusedByLauncherMark::WITH_DOCKER)]
     pub http_port_base: u16,
     /// RUNTIME=process: JSON-RPC port of node1. 8545 is reserved for `axolotl gateway`.
     #[arg(long, env = "RPC_PORT_BASE", default_value = "8546")]
-    #[arg(value_parser = value::port_base_or_any(), add = Unused::WITH_DOCKER)]
+    #[arg(value_parser = value::port_base_or_any(), add = UnusedByLauncherMark::WITH_DOCKER)]
     pub rpc_port_base: u16,
     /// Observers that the registry starts.
     #[command(flatten)]
@@ -259,11 +259,11 @@ pub enum RuntimeKind {
 #[derive(Clone, Debug)]
 pub struct ProcessConfig {
     /// The node's program.
-    pub binary: PathBuf,
+    pub node_binary: PathBuf,
     /// Directory of the nodes' data and logs.
     pub nodes_dir: PathBuf,
     /// Ports of node1.
-    pub ports: PortBases,
+    pub first_node_ports: PortBases,
 }
 
 /// Settings of the nodes that the registry starts, under every runtime.
@@ -272,14 +272,14 @@ pub struct NodeSettings {
     /// Their variables.
     pub environment: Vec<(String, String)>,
     /// The names of those variables whose values have credentials.
-    pub secret_variables: BTreeSet<String>,
+    pub secret_variable_names: BTreeSet<String>,
     /// The files that the runtime delivers.
     pub files: Vec<NodeFile>,
 }
 
 impl NodeSettings {
     /// Returns the values that nodes get.
-    pub fn values(sources: &Sources) -> Values {
+    pub fn values(sources: &SettingSources) -> Values {
         let mut values = plan::of_managed_nodes(sources);
         // Without a collector, the variable may be meant for another program.
         if !values.contains_key("OTEL_EXPORTER_OTLP_ENDPOINT") {
@@ -288,12 +288,12 @@ impl NodeSettings {
         values
     }
 
-    fn new(sources: &Sources) -> Self {
+    fn new(sources: &SettingSources) -> Self {
         let mut settings = Self::default();
         for (setting, value) in Self::values(sources) {
             let path = absolute(value.text.as_ref());
             let is_created_by_registry = |input| {
-                input == Input::OrCreated
+                input == InputFileMark::OrCreated
                     && sources
                         .get(Role::Registry, &setting)
                         .is_some_and(|own| own.text == value.text)
@@ -301,19 +301,19 @@ impl NodeSettings {
 
             // Deliver a file only if it is on this machine. Any other path is passed as a variable,
             // because it may refer to the node's own volume or directory.
-            match sources.catalogue.mark::<Input>(&setting) {
+            match sources.catalogue.mark::<InputFileMark>(&setting) {
                 Some(input) if path.is_file() || is_created_by_registry(input) => {
                     settings.files.push(NodeFile {
-                        setting,
-                        path,
-                        is_reloaded: input == Input::Reloaded,
+                        variable_name: setting,
+                        source_path: path,
+                        is_hot_reloaded: input == InputFileMark::Reloaded,
                     });
                 }
                 _ => {
-                    // `shown` masks secrets, so a value that it changes contains one.
-                    let is_secret = sources.catalogue.shown(&setting, &value.text) != value.text;
+                    // `redacted` masks secrets, so a value that it changes contains one.
+                    let is_secret = sources.catalogue.redacted(&setting, &value.text) != value.text;
                     if is_secret {
-                        settings.secret_variables.insert(setting.clone());
+                        settings.secret_variable_names.insert(setting.clone());
                     }
                     settings.environment.push((setting, value.text));
                 }
@@ -327,27 +327,27 @@ impl NodeSettings {
 #[derive(Clone, Debug)]
 pub struct Config {
     /// Address to listen on.
-    pub listen: SocketAddr,
+    pub listen_address: SocketAddr,
     /// Address to listen on with TLS, for other machines.
-    pub tls: Option<SocketAddr>,
+    pub tls_listen_address: Option<SocketAddr>,
     /// Settings of a replica; `None`: the store is embedded.
     pub replica: Option<ReplicaConfig>,
     /// The rules by which the registry manages the cluster.
-    pub rules: ClusterRules,
+    pub cluster_rules: ClusterRules,
     /// Where browsers find the gateway.
-    pub gateway: GatewayAddress,
+    pub gateway_address: GatewayAddress,
     /// Names at which browsers may open the registry.
-    pub hosts: OwnHosts,
+    pub own_hosts: OwnHosts,
     /// Settings of the genesis, if this registry forms a new chain.
     pub genesis: GenesisConfig,
     /// Longest time between two runs of the reconciler.
-    pub scale_interval: Duration,
+    pub max_reconcile_interval: Duration,
     /// The runtime that starts nodes.
     pub runtime: RuntimeKind,
     /// Settings of local nodes.
-    pub process: ProcessConfig,
+    pub process_runtime: ProcessConfig,
     /// Limits of each node that the registry starts.
-    pub limits: NodeLimits,
+    pub node_limits: NodeLimits,
     /// Settings of containers.
     pub docker: DockerConfig,
     /// Settings of pods.
@@ -359,15 +359,15 @@ pub struct Config {
     /// The process of the continuous backup, if there is one.
     pub archiver: Option<ArchiverCommand>,
     /// Collector of traces, if there is one.
-    pub traces: Option<Url>,
+    pub trace_collector_url: Option<Url>,
     /// Settings of the nodes that the registry starts.
-    pub nodes: NodeSettings,
+    pub node_settings: NodeSettings,
     /// Whether `NODE_ENV` holds something other than settings, such as Node.js's `production`.
     pub ignores_node_env: bool,
     /// Directory of the registry's data.
     pub data_dir: PathBuf,
     /// Deprecated settings.
-    pub deprecated: deprecated::DeprecatedArgs,
+    pub deprecated_args: deprecated::DeprecatedArgs,
     /// File of the admin token.
     pub admin_token_file: PathBuf,
     /// File of the token that readers must show, if they must show one.
@@ -377,11 +377,11 @@ pub struct Config {
     /// File with the password of the authority key, if it has one.
     pub key_password_file: Option<PathBuf>,
     /// Program that signs with the authority key, in place of its file.
-    pub signing: Option<SigningCommand>,
+    pub signing_command: Option<SigningCommand>,
     /// Format of log lines.
     pub log_format: LogFormat,
     /// Filter of log lines.
-    pub rust_log: String,
+    pub log_filter: String,
 }
 
 fn default_binary() -> PathBuf {
@@ -398,7 +398,7 @@ impl ServeArgs {
         self.target_nodes.unwrap_or(self.genesis_nodes)
     }
 
-    fn check_combinations(&self, faults: &mut Faults) {
+    fn check_combinations(&self, faults: &mut ConfigurationFaults) {
         let counts @ [min, genesis, target, max] = [
             self.min_nodes,
             self.genesis_nodes,
@@ -444,7 +444,7 @@ impl ServeArgs {
 
     /// Checks the secret files that exist. A pipe can be read only once, so it is not checked until
     /// the registry starts.
-    fn check_secrets(&self, faults: &mut Faults) {
+    fn check_secrets(&self, faults: &mut ConfigurationFaults) {
         for (name, file, format) in [
             (
                 "ADMIN_TOKEN_FILE",
@@ -473,7 +473,7 @@ impl ServeArgs {
         }
     }
 
-    fn rules(&self, docker: &DockerConfig, faults: &mut Faults) -> ClusterRules {
+    fn rules(&self, docker: &DockerConfig, faults: &mut ConfigurationFaults) -> ClusterRules {
         let timings = Timings {
             heartbeat_interval: self.health_check_interval,
             unhealthy_after: self.unhealthy_after,
@@ -488,7 +488,7 @@ impl ServeArgs {
             timings: timings.divided_by(self.test_timer_divisor),
             // A registry that runs the nodes of the genesis itself waits for no others.
             external_genesis_nodes_timeout: match self.runtime {
-                RuntimeKind::Docker => docker.genesis_timeout,
+                RuntimeKind::Docker => docker.genesis_nodes_timeout,
                 RuntimeKind::Process | RuntimeKind::Kubernetes | RuntimeKind::None => {
                     Duration::ZERO
                 }
@@ -534,7 +534,11 @@ impl Service for ServeArgs {
         ]
     }
 
-    fn validate(self, sources: &Sources, faults: &mut Faults) -> Option<Config> {
+    fn validate(
+        self,
+        sources: &SettingSources,
+        faults: &mut ConfigurationFaults,
+    ) -> Option<Config> {
         self.check_combinations(faults);
         self.check_secrets(faults);
 
@@ -574,24 +578,24 @@ impl Service for ServeArgs {
             .read(sources, password_file, &data_dir, &nodes_dir, faults);
 
         Some(Config {
-            listen,
-            tls,
+            listen_address: listen,
+            tls_listen_address: tls,
             replica,
-            rules: self.rules(&docker, faults),
-            gateway: self.gateway.address(),
-            hosts: self.hosts.own(),
-            scale_interval: self.scale_interval,
+            cluster_rules: self.rules(&docker, faults),
+            gateway_address: self.gateway.address(),
+            own_hosts: self.hosts.own(),
+            max_reconcile_interval: self.scale_interval,
             runtime: self.runtime,
-            process: ProcessConfig {
-                binary: absolute(&binary),
+            process_runtime: ProcessConfig {
+                node_binary: absolute(&binary),
                 nodes_dir,
-                ports: PortBases {
+                first_node_ports: PortBases {
                     p2p: self.p2p_port_base,
                     http: self.http_port_base,
                     rpc: self.rpc_port_base,
                 },
             },
-            limits: self.limits,
+            node_limits: self.limits,
             docker,
             kubernetes: KubernetesConfig::read(&self.kubernetes, faults),
             alerts: self.alerts.read(faults).map(|alerts| AlertSettings {
@@ -600,18 +604,18 @@ impl Service for ServeArgs {
             }),
             backups,
             archiver,
-            traces: self.traces.otlp_endpoint,
-            nodes: NodeSettings::new(sources),
+            trace_collector_url: self.traces.otlp_endpoint,
+            node_settings: NodeSettings::new(sources),
             ignores_node_env: node_env::parse(&self.node_env.join(",")).is_none(),
-            deprecated: self.deprecated,
+            deprecated_args: self.deprecated,
             admin_token_file: or_in_data_dir(self.admin_token_file.as_deref(), "admin_token"),
             read_token_file: self.read_token_file.as_deref().map(absolute),
             authority_key_file: or_in_data_dir(self.authority_key_file.as_deref(), "authority_key"),
             key_password_file: self.key_password_file.as_deref().map(absolute),
-            signing: self.signing.command(),
+            signing_command: self.signing.command(),
             data_dir,
             log_format: self.log_format,
-            rust_log: self.rust_log,
+            log_filter: self.rust_log,
             genesis: genesis?,
         })
     }

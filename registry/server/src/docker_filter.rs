@@ -25,7 +25,7 @@ use reqwest::{Client, Method};
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 
-use self::rules::{Denied, ObjectKind, Requirement};
+use self::rules::{DockerCallDenial, DockerCallRequirement, DockerObjectKind};
 use crate::config::DockerFilterArgs;
 
 /// Largest body of a call, bytes: many times that of a container with a long environment.
@@ -35,10 +35,10 @@ const MAX_CONCURRENT_CALLS: usize = 32;
 
 /// Why a call gets no answer from the engine.
 #[derive(Debug, thiserror::Error)]
-enum Refused {
+enum DockerCallFailure {
     /// The registry needs no such call.
     #[error(transparent)]
-    Denied(#[from] Denied),
+    Denied(#[from] DockerCallDenial),
     /// The body cannot be read.
     #[error("docker-filter: the body is too large, or no JSON object")]
     Body,
@@ -50,7 +50,7 @@ enum Refused {
     Engine(#[from] reqwest::Error),
 }
 
-impl IntoResponse for Refused {
+impl IntoResponse for DockerCallFailure {
     fn into_response(self) -> Response {
         let status = match &self {
             Self::Denied(_) => StatusCode::FORBIDDEN,
@@ -65,9 +65,9 @@ impl IntoResponse for Refused {
 }
 
 /// The engine, and the network whose containers may be touched.
-struct Filter {
-    engine: Client,
-    network: String,
+struct DockerApiFilter {
+    engine_client: Client,
+    allowed_network: String,
     call_permits: Semaphore,
 }
 
@@ -78,16 +78,16 @@ struct Filter {
 pub async fn run(args: &DockerFilterArgs) -> anyhow::Result<()> {
     let name = || args.listen.display().to_string();
     let listener = control_socket::listen(&args.listen).with_context(name)?;
-    let filter = Filter {
-        engine: http_client::builder()
+    let filter = DockerApiFilter {
+        engine_client: http_client::builder()
             .no_proxy()
             .unix_socket(args.engine.as_path())
             .build()?,
-        network: args.docker_network.clone(),
+        allowed_network: args.docker_network.clone(),
         call_permits: Semaphore::new(MAX_CONCURRENT_CALLS),
     };
     tracing::info!(
-        network = filter.network,
+        network = filter.allowed_network,
         "{} passes on to {} what a registry needs",
         name(),
         args.engine.display()
@@ -101,41 +101,42 @@ pub async fn run(args: &DockerFilterArgs) -> anyhow::Result<()> {
 
 /// Checks a call against the rules, and forwards it to the engine if they allow it.
 async fn check_and_forward(
-    State(filter): State<Arc<Filter>>,
+    State(filter): State<Arc<DockerApiFilter>>,
     request: Request,
-) -> Result<Response, Refused> {
+) -> Result<Response, DockerCallFailure> {
     let _permit = filter
         .call_permits
         .try_acquire()
-        .map_err(|_| Refused::Busy)?;
+        .map_err(|_| DockerCallFailure::Busy)?;
     let (head, body) = request.into_parts();
     let mut body = to_bytes(body, MAX_BODY_BYTES)
         .await
-        .map_err(|_| Refused::Body)?;
+        .map_err(|_| DockerCallFailure::Body)?;
 
     let path = head.uri.path();
-    let network = &filter.network;
+    let network = &filter.allowed_network;
     match rules::requirement(&head.method, path)? {
-        Requirement::Nothing => {}
-        Requirement::OwnContainer(name) => {
+        DockerCallRequirement::Nothing => {}
+        DockerCallRequirement::OwnContainer(name) => {
             let found = filter.inspect(&format!("/containers/{name}/json")).await?;
             let labels = found.as_ref().map(|found| &found["Config"]["Labels"]);
             // If the container does not exist, forward the call, so that the engine reports it.
             if labels.is_some_and(|labels| labels[NETWORK_LABEL] != **network) {
-                return Err(Denied::Foreign {
+                return Err(DockerCallDenial::Foreign {
                     name: name.to_owned(),
                 }
                 .into());
             }
         }
-        Requirement::OwnVolume(name) => filter.check_volume(name).await?,
-        Requirement::Body(kind) => {
-            let value: Value = serde_json::from_slice(&body).map_err(|_| Refused::Body)?;
-            let value = value.as_object().ok_or(Refused::Body)?;
+        DockerCallRequirement::OwnVolume(name) => filter.check_volume(name).await?,
+        DockerCallRequirement::Body(kind) => {
+            let value: Value =
+                serde_json::from_slice(&body).map_err(|_| DockerCallFailure::Body)?;
+            let value = value.as_object().ok_or(DockerCallFailure::Body)?;
             let volumes = match kind {
-                ObjectKind::Container => rules::container(value, network)?,
-                ObjectKind::Volume => rules::volume(value, network)?,
-                ObjectKind::Network => rules::network(value, network)?,
+                DockerObjectKind::Container => rules::container(value, network)?,
+                DockerObjectKind::Volume => rules::volume(value, network)?,
+                DockerObjectKind::Network => rules::network(value, network)?,
             };
             for volume in volumes {
                 filter.check_volume(&volume).await?;
@@ -143,7 +144,9 @@ async fn check_and_forward(
 
             // Serialise the body again, so that the engine reads exactly what was checked. The
             // original could contain a field twice.
-            body = serde_json::to_vec(value).map_err(|_| Refused::Body)?.into();
+            body = serde_json::to_vec(value)
+                .map_err(|_| DockerCallFailure::Body)?
+                .into();
         }
     }
 
@@ -151,7 +154,10 @@ async fn check_and_forward(
         .uri
         .path_and_query()
         .map_or(path, |target| target.as_str());
-    let mut call = filter.engine.request(head.method, url(target)).body(body);
+    let mut call = filter
+        .engine_client
+        .request(head.method, url(target))
+        .body(body);
     if let Some(kind) = head.headers.get(header::CONTENT_TYPE) {
         call = call.header(header::CONTENT_TYPE, kind);
     }
@@ -174,10 +180,14 @@ fn url(path: &str) -> String {
     format!("http://docker{path}")
 }
 
-impl Filter {
+impl DockerApiFilter {
     /// Fetches the object at `path` from the engine. Returns `None` if it does not exist.
-    async fn inspect(&self, path: &str) -> Result<Option<Value>, Refused> {
-        let answer = self.engine.request(Method::GET, url(path)).send().await?;
+    async fn inspect(&self, path: &str) -> Result<Option<Value>, DockerCallFailure> {
+        let answer = self
+            .engine_client
+            .request(Method::GET, url(path))
+            .send()
+            .await?;
         if answer.status() == StatusCode::NOT_FOUND {
             return Ok(None);
         }
@@ -186,23 +196,24 @@ impl Filter {
 
     /// Refuses a volume unless it has the network's label, or a container of the network mounts it.
     /// The latter admits the volumes of a Compose file.
-    async fn check_volume(&self, name: &str) -> Result<(), Refused> {
+    async fn check_volume(&self, name: &str) -> Result<(), DockerCallFailure> {
         let found = self.inspect(&format!("/volumes/{name}")).await?;
-        if found.is_some_and(|found| found["Labels"][NETWORK_LABEL] == *self.network) {
+        if found.is_some_and(|found| found["Labels"][NETWORK_LABEL] == *self.allowed_network) {
             return Ok(());
         }
 
-        let label = format!("{NETWORK_LABEL}={}", self.network);
+        let label = format!("{NETWORK_LABEL}={}", self.allowed_network);
         let filters = json!({ "label": [label], "volume": [name] }).to_string();
         let query = reqwest::Url::parse_with_params(
             &url("/containers/json"),
             [("all", "true"), ("filters", filters.as_str())],
         )
-        .map_err(|_| Refused::Body)?;
-        let mounting_containers: Vec<Value> = self.engine.get(query).send().await?.json().await?;
+        .map_err(|_| DockerCallFailure::Body)?;
+        let mounting_containers: Vec<Value> =
+            self.engine_client.get(query).send().await?.json().await?;
 
         if mounting_containers.is_empty() {
-            return Err(Denied::Foreign {
+            return Err(DockerCallDenial::Foreign {
                 name: name.to_owned(),
             }
             .into());

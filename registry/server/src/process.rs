@@ -7,7 +7,7 @@ use axolotl_registry::store;
 use axolotl_service::{
     log_files, signals,
     telemetry::{self, LogFormat},
-    watchdog::Watchdog,
+    watchdog::SystemdWatchdog,
 };
 use rustix::thread::disable_transparent_huge_pages;
 use tokio_util::sync::CancellationToken;
@@ -51,7 +51,7 @@ pub fn run(config: Config, warnings: &[String]) -> ExitCode {
     // so an error is ignored.
     let _ = disable_transparent_huge_pages(true);
 
-    telemetry::init_concise(config.log_format, store::LOG_FILTER, &config.rust_log);
+    telemetry::init_concise(config.log_format, store::LOG_FILTER, &config.log_filter);
     for warning in warnings {
         tracing::warn!("{warning}");
     }
@@ -89,15 +89,15 @@ async fn serve_until_signal(config: Config) -> anyhow::Result<()> {
 
     let app = {
         // Use a probe that always passes, because opening or migrating the store has no time limit.
-        let _starting = Watchdog::start(|| async {});
+        let _starting = SystemdWatchdog::start(|| async {});
         App::start(config).await?
     };
     let registry = app.registry().clone();
-    let _watchdog = Watchdog::start(move || {
+    let _watchdog = SystemdWatchdog::start(move || {
         let registry = registry.clone();
         // The probe proves that the lock on the core and the store can be taken. Its result is
         // ignored, because being unready is no reason for a restart.
-        async move { registry.unready().await }
+        async move { registry.readiness_obstacles().await }
     });
     app.run_until(signalled).await
 }

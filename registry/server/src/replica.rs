@@ -19,12 +19,12 @@ use anyhow::{Context, ensure};
 use axolotl_common::{PublicKey, registry_api::ChainHalt};
 use axolotl_registry::{
     authority::read_bearer_token,
-    ca::Derived,
+    ca::AuthorityDerivedKeys,
     etcd::Etcd,
     replica::{
         Leadership, alerts,
         election::{Announcement, LEASE_TTL},
-        lookout::Lookout,
+        lookout::HaltLookout,
         metrics::ReplicaMetrics,
         witness::WitnessFile,
     },
@@ -32,7 +32,7 @@ use axolotl_registry::{
 };
 use axolotl_service::{
     rpc_access::{TokenFile, TokenFormat},
-    watchdog::Watchdog,
+    watchdog::SystemdWatchdog,
 };
 use sha2::{Digest, Sha256};
 use tokio::{sync::watch, time::sleep};
@@ -52,14 +52,14 @@ const BOOT_ID_FILE: &str = "/proc/sys/kernel/random/boot_id";
 struct Replica {
     config: Config,
     etcd: Etcd,
-    witness: WitnessFile,
+    witness_file: WitnessFile,
     announcement: Announcement,
-    authority: PublicKey,
+    authority_public_key: PublicKey,
     /// The CA and the token key, which are derived from the authority key.
-    derived_keys: Derived,
-    tokens: AccessTokens,
+    derived_keys: AuthorityDerivedKeys,
+    access_tokens: AccessTokens,
     leadership: watch::Sender<Leadership>,
-    halt: watch::Sender<Option<ChainHalt>>,
+    chain_halt: watch::Sender<Option<ChainHalt>>,
     metrics: ReplicaMetrics,
 }
 
@@ -73,24 +73,24 @@ pub(crate) async fn serve(
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
     // Use a probe that always passes: the replica itself ends a term that hangs, without a restart.
-    let _watchdog = Watchdog::start(|| async {});
+    let _watchdog = SystemdWatchdog::start(|| async {});
     let replica = Arc::new(Replica::open(config, &settings).await?);
 
     let _alerts = replica.config.alerts.clone().map(|settings| {
         let alerting = alerts::run(
             settings,
             replica.leadership.subscribe(),
-            replica.halt.subscribe(),
+            replica.chain_halt.subscribe(),
         );
         AbortOnDropHandle::new(tokio::spawn(alerting))
     });
-    let lookout = Lookout {
+    let lookout = HaltLookout {
         http: standby::client(&replica)?,
-        own: settings.url.clone(),
-        token: replica.tokens.read.clone(),
-        cache: replica.config.data_dir.join("known_nodes.json"),
+        own_url: settings.advertised_url.clone(),
+        read_token: replica.access_tokens.read.clone(),
+        node_cache_file: replica.config.data_dir.join("known_nodes.json"),
         leadership: replica.leadership.subscribe(),
-        halt: replica.halt.clone(),
+        halt: replica.chain_halt.clone(),
     };
     let _lookout = AbortOnDropHandle::new(tokio::spawn(lookout.run()));
 
@@ -139,7 +139,7 @@ impl Replica {
         };
         let key_file = &config.authority_key_file;
         ensure!(
-            config.signing.is_some() || key_file.exists(),
+            config.signing_command.is_some() || key_file.exists(),
             missing_file("AUTHORITY_KEY_FILE", key_file)
         );
         let authority = authority_key(&config, None)?;
@@ -170,7 +170,7 @@ impl Replica {
             tokens_digest.update(secret.reveal());
         }
         let announcement = Announcement {
-            url: settings.url.to_string(),
+            url: settings.advertised_url.to_string(),
             runtime: describe_runtime(&config, &machine),
             machine,
             tokens: hex::encode(&tokens_digest.finalize()[..8]),
@@ -178,13 +178,13 @@ impl Replica {
 
         Ok(Self {
             etcd: Etcd::new(&settings.etcd)?,
-            witness,
+            witness_file: witness,
             announcement,
-            authority: authority.public(),
+            authority_public_key: authority.public(),
             derived_keys: authority.derive().await?,
-            tokens: AccessTokens::follow(admin_token, read_token),
+            access_tokens: AccessTokens::follow(admin_token, read_token),
             leadership: watch::Sender::new(Leadership::Vacant),
-            halt: watch::Sender::default(),
+            chain_halt: watch::Sender::default(),
             metrics: ReplicaMetrics::default(),
             config,
         })
@@ -195,7 +195,7 @@ impl Replica {
         store.check_usable()?;
 
         let etcd = &self.etcd;
-        let own = self.authority;
+        let own = self.authority_public_key;
         if let Some(found) = store.authority()? {
             ensure!(
                 found == own,
@@ -232,10 +232,12 @@ fn describe_runtime(config: &Config, machine: &str) -> String {
         RuntimeKind::None => "none".to_owned(),
         RuntimeKind::Kubernetes => "kubernetes".to_owned(),
         RuntimeKind::Process => {
-            let directory = config.process.nodes_dir.display();
+            let directory = config.process_runtime.nodes_dir.display();
             format!("process, with NODES_DIR {directory} on machine {machine}")
         }
-        RuntimeKind::Docker if docker.engines.is_empty() && docker.host.starts_with("unix:") => {
+        RuntimeKind::Docker
+            if docker.engines.is_empty() && docker.engine_address.starts_with("unix:") =>
+        {
             format!("docker, with the engine of machine {machine}")
         }
         RuntimeKind::Docker => "docker, with remote engines".to_owned(),

@@ -13,7 +13,7 @@ use std::{
 
 use anyhow::Context;
 use axolotl_common::{error_chain, text::printable};
-use axolotl_files::{read_if_there, write_atomic};
+use axolotl_files::{read_if_exists, write_atomic};
 use axolotl_registry::service::{Registry, ServiceError};
 use tokio::{process::Command, time::sleep};
 
@@ -43,7 +43,7 @@ pub fn write(data_dir: &Path, paths: &[&PathBuf]) -> anyhow::Result<()> {
 /// # Errors
 /// When the file cannot be read.
 pub fn read(data_dir: &Path) -> anyhow::Result<Vec<PathBuf>> {
-    let text = read_if_there(&data_dir.join(SOURCES_FILE), MAX_FILE_BYTES)?;
+    let text = read_if_exists(&data_dir.join(SOURCES_FILE), MAX_FILE_BYTES)?;
     let paths = text.map(|text| serde_json::from_slice(&text).context(SOURCES_FILE));
     Ok(paths.transpose()?.unwrap_or_default())
 }
@@ -69,7 +69,7 @@ pub(crate) async fn supervise(data_dir: PathBuf, registry: Registry) {
         // Never return early, because the registry exits when one of its tasks returns.
         std::future::pending::<()>().await;
     };
-    registry.ending().run_until_cancelled(rounds).await;
+    registry.shutdown_token().run_until_cancelled(rounds).await;
 }
 
 /// Waits until blocks have been missing without a reader for [`QUIET_POLLS`] consecutive polls.

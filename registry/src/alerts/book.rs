@@ -108,7 +108,7 @@ impl Alert {
 struct OpenAlert {
     alert: Alert,
     /// How long the condition must last before the alert fires.
-    delay: Duration,
+    firing_delay: Duration,
     first_seen_at: Now,
     last_seen_at: Now,
     is_sent: bool,
@@ -136,7 +136,7 @@ impl AlertBook {
 
     /// Returns the book with its delays shortened like the registry's other timers, for tests.
     #[must_use]
-    pub fn divided_by(self, timer_divisor: u32) -> Self {
+    pub fn with_timer_divisor(self, timer_divisor: u32) -> Self {
         Self {
             timer_divisor,
             ..self
@@ -149,7 +149,7 @@ impl AlertBook {
         for alert in firing {
             let open = OpenAlert {
                 alert,
-                delay: Duration::ZERO,
+                firing_delay: Duration::ZERO,
                 first_seen_at: Now::ZERO,
                 last_seen_at: failures_known_at,
                 is_sent: true,
@@ -161,11 +161,11 @@ impl AlertBook {
     /// Compares the status with the open alerts. Returns the alerts whose conditions have lasted
     /// long enough to fire, or have ended.
     pub fn compare(&mut self, now: Now, status: &StatusResponse) -> Vec<Alert> {
-        self.follow(now, conditions::of(status))
+        self.compare_conditions(now, conditions::of(status))
     }
 
     /// Works like [`Self::compare`], but takes the conditions directly instead of from a status.
-    pub(crate) fn follow(
+    pub(crate) fn compare_conditions(
         &mut self,
         now: Now,
         conditions: impl IntoIterator<Item = HealthCondition>,
@@ -196,7 +196,7 @@ impl AlertBook {
                 Entry::Vacant(vacant) if has_room => {
                     vacant.insert(OpenAlert {
                         alert,
-                        delay,
+                        firing_delay: delay,
                         first_seen_at: now,
                         last_seen_at: now,
                         is_sent: false,
@@ -211,7 +211,7 @@ impl AlertBook {
             let is_over =
                 now.saturating_sub(open.last_seen_at) >= RESOLVED_AFTER / self.timer_divisor;
             let has_outlasted_delay = open.last_seen_at.saturating_sub(open.first_seen_at)
-                >= open.delay / self.timer_divisor;
+                >= open.firing_delay / self.timer_divisor;
 
             if is_over && open.is_sent {
                 alerts.push(open.alert.clone().resolved());

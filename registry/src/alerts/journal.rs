@@ -71,7 +71,7 @@ mod tests {
     const STORED: &str = r#"[{"alert":{"status":"firing","severity":"warning","code":"no_standby","message":"alone"},"delivered":true}]"#;
 
     #[test]
-    fn a_condition_is_kept_until_its_resolution_is_delivered() {
+    fn an_alert_stays_in_the_journal_until_its_resolution_is_delivered() {
         let firing = Alert::from(raise(Notice::new("no_standby", "alone")));
         let resolved = Alert {
             status: AlertStatus::Resolved,

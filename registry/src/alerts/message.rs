@@ -12,7 +12,7 @@ pub const SIGNATURE_HEADER: &str = "axolotl-signature";
 
 /// Form of the messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Format {
+pub enum AlertFormat {
     /// An object with the fields of [`Alert`], the time, and the id of the delivery.
     Json,
     /// One line of text, as the incoming webhooks of Slack and many other services accept it.
@@ -21,7 +21,7 @@ pub enum Format {
 
 /// The JSON form of an alert.
 #[derive(Serialize)]
-struct Message<'a> {
+struct AlertJsonMessage<'a> {
     /// Stays the same across delivery attempts, so that a receiver can drop duplicates.
     id: &'a str,
     /// When the alert was made, RFC 3339.
@@ -38,15 +38,15 @@ struct SlackMessage {
 }
 
 /// Returns the body of a message.
-pub fn body(format: Format, id: &str, time: &str, alert: &Alert) -> Vec<u8> {
+pub fn body(format: AlertFormat, id: &str, time: &str, alert: &Alert) -> Vec<u8> {
     let json = match format {
-        Format::Json => serde_json::to_vec(&Message {
+        AlertFormat::Json => serde_json::to_vec(&AlertJsonMessage {
             id,
             time,
             alert,
             runbook: alert.runbook(),
         }),
-        Format::Slack => serde_json::to_vec(&SlackMessage {
+        AlertFormat::Slack => serde_json::to_vec(&SlackMessage {
             text: slack_text(alert),
         }),
     };
@@ -98,14 +98,14 @@ mod tests {
 
     #[test]
     fn slack_markup_in_a_message_is_escaped() {
-        let body = body(Format::Slack, "1", "now", &alert());
+        let body = body(AlertFormat::Slack, "1", "now", &alert());
         let text = String::from_utf8(body).unwrap();
         let expected = r#"{"text":"*Critical*: 2 &lt; 3 &amp; &lt;!channel&gt; (`quorum_lost`) docs/runbooks.md#axolotlquorumlost"}"#;
         assert_eq!(text, expected);
     }
 
     #[test]
-    fn the_signature_is_that_of_the_body() {
+    fn the_webhook_signature_is_the_hmac_sha256_of_the_body() {
         // Test case 2 of RFC 4231 has a shorter key than a token may have: this value is Python's,
         // hmac.new(b"0123456789abcdef", b"body", "sha256").hexdigest().
         let secret: BearerToken = "0123456789abcdef\n".parse().unwrap();

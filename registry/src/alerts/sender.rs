@@ -7,7 +7,7 @@ use std::{
 };
 
 use axolotl_common::{crypto::random_bytes, error_chain};
-use axolotl_service::http_client::{ServerFault, trusting};
+use axolotl_service::http_client::{ServerTlsFault, trusting};
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 use reqwest::{
     StatusCode,
@@ -24,7 +24,7 @@ use super::{
     book::{Alert, Severity},
     message::{self, SIGNATURE_HEADER},
 };
-use crate::metrics::{Delivery, Metrics};
+use crate::metrics::{AlertDeliveryResult, Metrics};
 
 /// The timeout of one delivery attempt.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -37,7 +37,7 @@ const MAX_RETRIES: usize = 35;
 
 /// Why an alert was not delivered.
 #[derive(Debug, thiserror::Error)]
-pub enum DeliveryError {
+pub enum AlertDeliveryError {
     /// The receiver does not answer.
     #[error("the receiver does not answer: {}", error_chain(.0))]
     Http(reqwest::Error),
@@ -51,7 +51,7 @@ pub enum DeliveryError {
     Status(StatusCode),
 }
 
-impl DeliveryError {
+impl AlertDeliveryError {
     /// Returns whether a later attempt may succeed.
     pub fn is_retryable(&self) -> bool {
         match self {
@@ -89,20 +89,20 @@ impl PendingAlert {
 
 /// Sends alerts to one address.
 #[derive(Debug)]
-pub struct Sender {
+pub struct AlertSender {
     settings: AlertSettings,
     http: reqwest::Client,
     last_failure: watch::Sender<Option<String>>,
-    delivered: broadcast::Sender<Alert>,
+    delivered_alerts: broadcast::Sender<Alert>,
 }
 
-impl Sender {
+impl AlertSender {
     /// Returns a sender.
     ///
     /// # Errors
     /// When the HTTP client cannot be made.
     pub fn new(settings: AlertSettings) -> Result<Self, reqwest::Error> {
-        let mut http = trusting(settings.trust.clone())
+        let mut http = trusting(settings.trusted_cas.clone())
             .timeout(ATTEMPT_TIMEOUT)
             // A signed body is for the address in the settings only.
             .redirect(redirect::Policy::none())
@@ -114,7 +114,7 @@ impl Sender {
             settings,
             http: http.build()?,
             last_failure: watch::Sender::new(None),
-            delivered: broadcast::Sender::new(QUEUE),
+            delivered_alerts: broadcast::Sender::new(QUEUE),
         })
     }
 
@@ -125,7 +125,7 @@ impl Sender {
 
     /// Returns the alerts that the receiver accepts from now on.
     pub(super) fn deliveries(&self) -> broadcast::Receiver<Alert> {
-        self.delivered.subscribe()
+        self.delivered_alerts.subscribe()
     }
 
     /// Returns the body of an alert, with a new id.
@@ -185,7 +185,7 @@ impl Sender {
                 .min_by_key(|(_, pending)| pending.alert.severity);
             if let Some((index, _)) = least_severe {
                 let dropped = waiting.remove(index).alert;
-                metrics.alert(Delivery::Dropped);
+                metrics.alert(AlertDeliveryResult::Dropped);
                 tracing::warn!(
                     code = dropped.code,
                     "an alert is dropped: {QUEUE} others wait for the receiver"
@@ -213,8 +213,8 @@ impl Sender {
 
         let Err(error) = posted else {
             // Sending fails only if there is no subscriber, which is fine.
-            let _ = self.delivered.send(waiting.remove(index).alert);
-            metrics.alert(Delivery::Sent);
+            let _ = self.delivered_alerts.send(waiting.remove(index).alert);
+            metrics.alert(AlertDeliveryResult::Sent);
             return;
         };
 
@@ -222,38 +222,38 @@ impl Sender {
         let text = &pending.alert.message;
         let pause = pending.backoff.next().filter(|_| error.is_retryable());
         if let Some(pause) = pause {
-            metrics.alert(Delivery::Failed);
+            metrics.alert(AlertDeliveryResult::Failed);
             if pending.has_failed {
                 tracing::warn!(code, %error, "an alert was not delivered; retrying in {pause:.1?}");
             }
             pending.has_failed = true;
             pending.next_attempt_at = Instant::now() + pause;
         } else {
-            metrics.alert(Delivery::Dropped);
+            metrics.alert(AlertDeliveryResult::Dropped);
             tracing::error!(code, %error, "an alert is given up: {text}");
             waiting.remove(index);
         }
     }
 
     /// Posts a body to the receiver once.
-    pub(super) async fn post(&self, body: Vec<u8>) -> Result<(), DeliveryError> {
+    pub(super) async fn post(&self, body: Vec<u8>) -> Result<(), AlertDeliveryError> {
         let json = HeaderValue::from_static("application/json");
-        let mut request = self.http.post(self.settings.url.clone());
-        if let Some(secret) = &self.settings.secret {
+        let mut request = self.http.post(self.settings.webhook_url.clone());
+        if let Some(secret) = &self.settings.signing_secret {
             request = request.header(SIGNATURE_HEADER, message::signature(secret, &body));
         }
         let request = request.header(CONTENT_TYPE, json).body(body);
 
         let sent = request.send().await;
-        let answer = sent.map_err(|error| match ServerFault::behind(&error) {
-            Some(ServerFault::OtherCa) => DeliveryError::Untrusted,
+        let answer = sent.map_err(|error| match ServerTlsFault::from_error_chain(&error) {
+            Some(ServerTlsFault::OtherCa) => AlertDeliveryError::Untrusted,
             // Keep the URL out of the error, because it may hold a secret.
-            _ => DeliveryError::Http(error.without_url()),
+            _ => AlertDeliveryError::Http(error.without_url()),
         })?;
 
         match answer.status() {
             status if status.is_success() => Ok(()),
-            status => Err(DeliveryError::Status(status)),
+            status => Err(AlertDeliveryError::Status(status)),
         }
     }
 }

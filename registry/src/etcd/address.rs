@@ -14,12 +14,12 @@ pub struct EtcdAddress {
     /// `host:port`.
     endpoints: Vec<String>,
     /// Begins and ends with `/`.
-    prefix: String,
+    key_prefix: String,
 }
 
 /// Why an address is invalid. The error does not quote the address, which may hold a password.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum AddressFault {
+pub enum EtcdAddressFault {
     /// The scheme is missing, repeated or unknown.
     #[error(
         "expected etcd://host:2379,host:2379/prefix, or etcds:// for TLS, with the scheme only once"
@@ -53,7 +53,7 @@ impl EtcdAddress {
     }
 
     pub(super) fn prefix(&self) -> &str {
-        &self.prefix
+        &self.key_prefix
     }
 }
 
@@ -67,33 +67,33 @@ fn parse_endpoint(text: &str) -> Option<String> {
 }
 
 impl FromStr for EtcdAddress {
-    type Err = AddressFault;
+    type Err = EtcdAddressFault;
 
-    fn from_str(text: &str) -> Result<Self, AddressFault> {
+    fn from_str(text: &str) -> Result<Self, EtcdAddressFault> {
         let (uses_tls, rest) = match text.trim().split_once("://") {
-            Some((_, rest)) if rest.contains("://") => return Err(AddressFault::Scheme),
+            Some((_, rest)) if rest.contains("://") => return Err(EtcdAddressFault::Scheme),
             Some(("etcd", rest)) => (false, rest),
             Some(("etcds", rest)) => (true, rest),
-            _ => return Err(AddressFault::Scheme),
+            _ => return Err(EtcdAddressFault::Scheme),
         };
         if rest.contains('@') {
-            return Err(AddressFault::Credentials);
+            return Err(EtcdAddressFault::Credentials);
         }
 
-        let (endpoints, prefix) = rest.split_once('/').ok_or(AddressFault::Prefix)?;
+        let (endpoints, prefix) = rest.split_once('/').ok_or(EtcdAddressFault::Prefix)?;
         let endpoints: Option<Vec<String>> = value::list(endpoints).map(parse_endpoint).collect();
         let endpoints = endpoints.filter(|endpoints| !endpoints.is_empty());
 
         let prefix = prefix.trim_matches('/');
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_./".contains(c);
         if prefix.is_empty() || !prefix.chars().all(is_allowed) {
-            return Err(AddressFault::Prefix);
+            return Err(EtcdAddressFault::Prefix);
         }
 
         Ok(Self {
             uses_tls,
-            endpoints: endpoints.ok_or(AddressFault::Endpoint)?,
-            prefix: format!("/{prefix}/"),
+            endpoints: endpoints.ok_or(EtcdAddressFault::Endpoint)?,
+            key_prefix: format!("/{prefix}/"),
         })
     }
 }
@@ -101,7 +101,7 @@ impl FromStr for EtcdAddress {
 impl fmt::Display for EtcdAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let scheme = if self.uses_tls { "etcds" } else { "etcd" };
-        let prefix = self.prefix.trim_end_matches('/');
+        let prefix = self.key_prefix.trim_end_matches('/');
         write!(f, "{scheme}://{}{prefix}", self.endpoints.join(","))
     }
 }
@@ -122,14 +122,14 @@ mod tests {
             Ok("etcd://a:2379,b:2379,c:2379/x")
         );
         for (text, fault) in [
-            ("http://a:2379/x", AddressFault::Scheme),
-            ("etcd://a/x,etcd://b/x", AddressFault::Scheme),
-            ("etcd://root:secret@a/x", AddressFault::Credentials),
-            ("etcd://,/x", AddressFault::Endpoint),
-            ("etcd://a:port/x", AddressFault::Endpoint),
-            ("etcd://a:2379", AddressFault::Prefix),
-            ("etcd://a:2379/", AddressFault::Prefix),
-            ("etcd://a/x,b/x", AddressFault::Prefix),
+            ("http://a:2379/x", EtcdAddressFault::Scheme),
+            ("etcd://a/x,etcd://b/x", EtcdAddressFault::Scheme),
+            ("etcd://root:secret@a/x", EtcdAddressFault::Credentials),
+            ("etcd://,/x", EtcdAddressFault::Endpoint),
+            ("etcd://a:port/x", EtcdAddressFault::Endpoint),
+            ("etcd://a:2379", EtcdAddressFault::Prefix),
+            ("etcd://a:2379/", EtcdAddressFault::Prefix),
+            ("etcd://a/x,b/x", EtcdAddressFault::Prefix),
         ] {
             assert_eq!(read(text), Err(fault), "{text}");
         }

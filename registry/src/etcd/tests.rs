@@ -30,7 +30,7 @@ fn client(endpoints: &[&str]) -> Etcd {
         .unwrap();
     Etcd::new(&EtcdSettings {
         address,
-        trust: Trust::System,
+        trusted_cas: TlsTrust::System,
         identity: None,
     })
     .unwrap()
@@ -42,7 +42,7 @@ async fn a_call_fails_over_when_a_member_refuses() {
     for code in [3, 8, 9, 14] {
         let etcd = client(&[&refusing(code).await, &healthy]);
         assert_eq!(etcd.grant(CALL_TIMEOUT).await, Ok(7), "code {code}");
-        assert_eq!(etcd.preferred_endpoint.load(Ordering::Relaxed), 1);
+        assert_eq!(etcd.preferred_endpoint_index.load(Ordering::Relaxed), 1);
     }
 }
 
@@ -60,7 +60,7 @@ async fn a_refusal_is_final_only_if_it_applies_to_the_whole_cluster() {
 }
 
 #[tokio::test]
-async fn a_silent_member_is_down_unless_a_proxy_hides_it() {
+async fn an_unreachable_etcd_member_is_reported_as_down_unless_it_may_be_behind_a_proxy() {
     let listed = |id: &str| json!({"ID": id, "name": id, "clientURLs": [format!("http://{DOWN}")]});
     let body =
         json!({"header": {"member_id": "1"}, "leader": "1", "members": [listed("1"), listed("2")]});

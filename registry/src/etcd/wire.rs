@@ -7,7 +7,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use serde::{Deserialize, Deserializer, de::Error};
 use serde_json::{Value, json};
 
-use super::{Compare, KeyValue, LeaseId, Op, Transaction, TransactionResult};
+use super::{EtcdCondition, EtcdOperation, EtcdTransaction, KeyValue, LeaseId, TransactionResult};
 
 fn number<'de, D: Deserializer<'de>, T: FromStr<Err: Display>>(from: D) -> Result<T, D::Error> {
     String::deserialize(from)?.parse().map_err(Error::custom)
@@ -19,7 +19,7 @@ fn bytes<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
 }
 
 /// Returns a `TxnRequest`.
-pub(super) fn request(prefix: &str, transaction: &Transaction) -> Value {
+pub(super) fn request(prefix: &str, transaction: &EtcdTransaction) -> Value {
     let encode_key = |key: &str| STANDARD.encode(format!("{prefix}{key}"));
 
     // `0` follows `/` in ASCII, so the range from `dir/` to `dir0` covers exactly the keys in
@@ -29,17 +29,19 @@ pub(super) fn request(prefix: &str, transaction: &Transaction) -> Value {
         json!({ "key": encode_key(directory), "range_end": encode_key(&end) })
     };
 
-    let encode_compare = |compare: &Compare| {
+    let encode_compare = |compare: &EtcdCondition| {
         let (name, target, field, number) = match compare {
-            Compare::CreatedAt(name, at) => (name, "CREATE", "create_revision", at.to_string()),
-            Compare::ModifiedAt(name, at) => (name, "MOD", "mod_revision", at.to_string()),
-            Compare::LeasedBy(name, lease) => (name, "LEASE", "lease", lease.to_string()),
+            EtcdCondition::CreatedAt(name, at) => {
+                (name, "CREATE", "create_revision", at.to_string())
+            }
+            EtcdCondition::ModifiedAt(name, at) => (name, "MOD", "mod_revision", at.to_string()),
+            EtcdCondition::LeasedBy(name, lease) => (name, "LEASE", "lease", lease.to_string()),
         };
         json!({ "key": encode_key(name), "target": target, "result": "EQUAL", field: number })
     };
 
-    let encode_op = |op: &Op| match op {
-        Op::Put {
+    let encode_op = |op: &EtcdOperation| match op {
+        EtcdOperation::Put {
             key: name,
             value,
             lease,
@@ -47,12 +49,14 @@ pub(super) fn request(prefix: &str, transaction: &Transaction) -> Value {
             let (value, lease) = (STANDARD.encode(value), lease.to_string());
             json!({ "request_put": { "key": encode_key(name), "value": value, "lease": lease } })
         }
-        Op::Delete { key: name } => json!({ "request_delete_range": { "key": encode_key(name) } }),
-        Op::DeleteAll { directory } => {
+        EtcdOperation::Delete { key: name } => {
+            json!({ "request_delete_range": { "key": encode_key(name) } })
+        }
+        EtcdOperation::DeleteAll { directory } => {
             json!({ "request_delete_range": directory_range(directory) })
         }
-        Op::Get { key: name } => json!({ "request_range": { "key": encode_key(name) } }),
-        Op::List { directory } => json!({ "request_range": directory_range(directory) }),
+        EtcdOperation::Get { key: name } => json!({ "request_range": { "key": encode_key(name) } }),
+        EtcdOperation::List { directory } => json!({ "request_range": directory_range(directory) }),
     };
     json!({
         "compare": transaction.compare.iter().map(encode_compare).collect::<Value>(),
@@ -105,7 +109,7 @@ struct Pair {
 }
 
 impl TxnResponse {
-    pub(super) fn into_result(self, prefix: &str, sent: &Transaction) -> TransactionResult {
+    pub(super) fn into_result(self, prefix: &str, sent: &EtcdTransaction) -> TransactionResult {
         let ops = if self.succeeded {
             &sent.success
         } else {
@@ -113,7 +117,8 @@ impl TxnResponse {
         };
 
         let found = ops.iter().zip(self.responses).map(|(op, response)| {
-            let (Op::Get { key: name } | Op::List { directory: name }) = op else {
+            let (EtcdOperation::Get { key: name } | EtcdOperation::List { directory: name }) = op
+            else {
                 return Vec::new();
             };
 
@@ -127,8 +132,8 @@ impl TxnResponse {
                     KeyValue {
                         key: String::from_utf8_lossy(key.unwrap_or_default()).into_owned(),
                         value: pair.value,
-                        created: pair.create_revision,
-                        modified: pair.mod_revision,
+                        create_revision: pair.create_revision,
+                        mod_revision: pair.mod_revision,
                         lease: pair.lease,
                     }
                 })
@@ -136,10 +141,10 @@ impl TxnResponse {
         });
 
         TransactionResult {
-            cluster: self.header.cluster_id,
+            cluster_id: self.header.cluster_id,
             revision: self.header.revision,
             succeeded: self.succeeded,
-            found: found.collect(),
+            read_results: found.collect(),
         }
     }
 }

@@ -9,7 +9,7 @@ use axum::{
     http::{Extensions, request::Parts},
 };
 
-use super::{Api, call::OnControlSocket, error::RequestFault, rights::scope_allows};
+use super::{ApiState, call::OnControlSocket, error::RequestFault, rights::scope_allows};
 
 /// Returns the caller, if the request came by the control socket of this very process.
 pub(super) fn socket_peer(extensions: &Extensions) -> Option<SocketPeer> {
@@ -22,23 +22,23 @@ pub(super) fn socket_peer(extensions: &Extensions) -> Option<SocketPeer> {
 pub(super) fn check_scope(scope: Option<AdminScope>, request: &Parts) -> Result<(), RequestFault> {
     match scope {
         Some(scope) if !scope_allows(scope, request) => Err(RequestFault::TokenLimited {
-            scope: scope.word(),
+            scope: scope.keyword(),
         }),
         _ => Ok(()),
     }
 }
 
 /// An authenticated operator.
-pub(super) struct Actor {
+pub(super) struct AuthenticatedOperator {
     pub(super) name: String,
     pub(super) uid: Option<u32>,
     pub(super) scope: Option<AdminScope>,
 }
 
-impl Actor {
+impl AuthenticatedOperator {
     /// Identifies the operator by the admin token. Only this process's own control socket needs no
     /// token, so the socket keeps working while the token file is invalid.
-    pub(super) fn of(request: &Request, api: &Api) -> Result<Self, RequestFault> {
+    pub(super) fn of(request: &Request, api: &ApiState) -> Result<Self, RequestFault> {
         let local = |uid, scope| Self {
             name: LOCAL_ACTOR.to_owned(),
             uid,
@@ -48,7 +48,10 @@ impl Actor {
             return Ok(local(peer.uid, None));
         }
 
-        let holder = api.registry.admin_token().holder_shown(request.headers());
+        let holder = api
+            .registry
+            .admin_token()
+            .holder_of_request(request.headers());
         let holder = holder.ok_or(RequestFault::AdminToken)?;
         if let Some(forwarded) = request.extensions().get::<OnControlSocket>() {
             return Ok(local(forwarded.uid, holder.scope));

@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use axolotl_service::http_server::{BodyBudget, Busy, Connection};
+use axolotl_service::http_server::{BodyBudget, BusyConnectionGuard, Connection};
 use axum::{
     body::{Body, Bytes},
     extract::FromRequestParts,
@@ -24,7 +24,7 @@ use hyper::body::{Body as HttpBody, Frame, SizeHint};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::{
-    Api, MAX_CONCURRENT_REQUESTS,
+    ApiState, MAX_CONCURRENT_REQUESTS,
     error::{ApiError, RequestFault},
 };
 
@@ -52,16 +52,16 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// State that all requests share.
 #[derive(Clone, Debug)]
-pub(crate) struct Admission {
+pub(crate) struct RequestAdmission {
     general_permits: Arc<Semaphore>,
     reserved_permits: Arc<Semaphore>,
-    pub(super) bodies: BodyBudget,
-    answer_budget: Arc<Semaphore>,
+    pub(super) request_body_budget: BodyBudget,
+    response_byte_budget: Arc<Semaphore>,
 }
 
 /// Decides whether a caller may use the reserved permits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Caller {
+pub(super) enum CallerClass {
     /// A node that has or may get a seat, with a valid signature; or an operator.
     Known,
     /// Any other caller.
@@ -72,7 +72,7 @@ pub(super) enum Caller {
 #[derive(Debug)]
 pub(super) struct RequestPermit {
     _permit: OwnedSemaphorePermit,
-    _busy: Option<Busy>,
+    _connection_busy_guard: Option<BusyConnectionGuard>,
 }
 
 /// Returns a new budget for the bodies of requests.
@@ -80,13 +80,13 @@ pub(super) fn body_budget() -> BodyBudget {
     BodyBudget::new(MAX_BODIES_BYTES, FREE_BODY_BYTES).evicting(EVICTION_TIMEOUT)
 }
 
-impl Admission {
+impl RequestAdmission {
     pub(super) fn new() -> Self {
         Self {
             general_permits: Arc::new(Semaphore::new(MAX_CONCURRENT_REQUESTS)),
             reserved_permits: Arc::new(Semaphore::new(RESERVED_REQUESTS)),
-            bodies: body_budget(),
-            answer_budget: Arc::new(Semaphore::new(MAX_ANSWERS_BYTES / UNIT_BYTES)),
+            request_body_budget: body_budget(),
+            response_byte_budget: Arc::new(Semaphore::new(MAX_ANSWERS_BYTES / UNIT_BYTES)),
         }
     }
 
@@ -96,18 +96,18 @@ impl Admission {
     /// When no permit is available.
     pub(super) fn admit(
         &self,
-        caller: Caller,
+        caller: CallerClass,
         connection: Option<&Connection>,
     ) -> Result<RequestPermit, RequestFault> {
         let reserved = || match caller {
-            Caller::Known => Arc::clone(&self.reserved_permits).try_acquire_owned().ok(),
-            Caller::Unknown => None,
+            CallerClass::Known => Arc::clone(&self.reserved_permits).try_acquire_owned().ok(),
+            CallerClass::Unknown => None,
         };
         let general = || Arc::clone(&self.general_permits).try_acquire_owned().ok();
         let permit = reserved().or_else(general).ok_or(RequestFault::Busy)?;
         Ok(RequestPermit {
             _permit: permit,
-            _busy: connection.map(Connection::busy),
+            _connection_busy_guard: connection.map(Connection::busy),
         })
     }
 
@@ -126,9 +126,9 @@ impl Admission {
             return response;
         }
 
-        match Arc::clone(&self.answer_budget).try_acquire_many_owned(budget_units(size)) {
+        match Arc::clone(&self.response_byte_budget).try_acquire_many_owned(budget_units(size)) {
             Ok(permit) => response.map(|body| {
-                Body::new(CountedBody {
+                Body::new(BudgetedResponseBody {
                     body,
                     permit: Arc::new(permit),
                 })
@@ -148,35 +148,35 @@ fn budget_units(bytes: usize) -> u32 {
     u32::try_from(units).unwrap_or(u32::MAX)
 }
 
-impl FromRequestParts<Api> for RequestPermit {
+impl FromRequestParts<ApiState> for RequestPermit {
     type Rejection = ApiError;
 
     /// Admits a call that has neither a body nor a signature.
-    async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<Self, ApiError> {
+    async fn from_request_parts(parts: &mut Parts, api: &ApiState) -> Result<Self, ApiError> {
         let connection = parts.extensions.get::<Connection>();
-        Ok(api.admission.admit(Caller::Unknown, connection)?)
+        Ok(api.admission.admit(CallerClass::Unknown, connection)?)
     }
 }
 
 /// A body whose chunks each share the permit, so that the budget stays charged for as long as the
 /// connection buffers any of them.
-struct CountedBody {
+struct BudgetedResponseBody {
     body: Body,
     permit: Arc<OwnedSemaphorePermit>,
 }
 
-struct CountedBytes {
+struct BudgetedChunk {
     bytes: Bytes,
     _permit: Arc<OwnedSemaphorePermit>,
 }
 
-impl AsRef<[u8]> for CountedBytes {
+impl AsRef<[u8]> for BudgetedChunk {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
 }
 
-impl HttpBody for CountedBody {
+impl HttpBody for BudgetedResponseBody {
     type Data = Bytes;
     type Error = axum::Error;
 
@@ -189,7 +189,7 @@ impl HttpBody for CountedBody {
         Poll::Ready(frame.map(|frame| {
             frame.map(|frame| {
                 frame.map_data(|bytes| {
-                    Bytes::from_owner(CountedBytes {
+                    Bytes::from_owner(BudgetedChunk {
                         bytes,
                         _permit: Arc::clone(permit),
                     })

@@ -5,7 +5,7 @@ use axolotl_registry_core::types::admin_call::CallOutcome;
 use axolotl_service::{
     http_server::Connection,
     refusals::Requester,
-    rpc_access::{Grant, TokenHolder},
+    rpc_access::{AccessGrant, TokenHolder},
 };
 use axum::{
     body::{Body, HttpBody},
@@ -19,17 +19,21 @@ use tokio::time::timeout;
 use tracing::Instrument;
 
 use super::{
-    Api, REQUEST_TIMEOUT,
+    ApiState, REQUEST_TIMEOUT,
     actor::socket_peer,
     audit::{AuditSlot, outcome_of},
-    call::{OnControlSocket, Signer},
+    call::{OnControlSocket, RequestSignerSlot},
     error::{ApiError, RequestFault},
     host,
-    reader::ReadingKey,
+    reader::ReaderKeySlot,
     standby::{ON_SOCKET, SOCKET_UID},
 };
 
-pub(super) async fn around(State(api): State<Api>, mut request: Request, next: Next) -> Response {
+pub(super) async fn around(
+    State(api): State<ApiState>,
+    mut request: Request,
+    next: Next,
+) -> Response {
     let span = tracing::info_span!(
         "call",
         method = %request.method(),
@@ -38,7 +42,10 @@ pub(super) async fn around(State(api): State<Api>, mut request: Request, next: N
     note_forwarded_socket(&mut request, &api);
 
     let is_on_socket = socket_peer(request.extensions()).is_some();
-    let admin = api.registry.admin_token().holder_shown(request.headers());
+    let admin = api
+        .registry
+        .admin_token()
+        .holder_of_request(request.headers());
     let is_operator = is_on_socket || admin.is_some();
     let admin = admin.filter(|_| !is_on_socket);
     let answering = handle_request(api, request, next, admin).instrument(span);
@@ -56,7 +63,7 @@ pub(super) async fn around(State(api): State<Api>, mut request: Request, next: N
 
 /// Marks a request that a standby replica received on its control socket and forwarded. The standby
 /// vouches for the request with the replicas' shared secret.
-fn note_forwarded_socket(request: &mut Request, api: &Api) {
+fn note_forwarded_socket(request: &mut Request, api: &ApiState) {
     let text = |name| request.headers().get(name)?.to_str().ok();
     let secret = text(ON_SOCKET).and_then(|value| value.strip_prefix("Bearer "));
 
@@ -67,7 +74,7 @@ fn note_forwarded_socket(request: &mut Request, api: &Api) {
 }
 
 async fn handle_request(
-    api: Api,
+    api: ApiState,
     mut request: Request,
     next: Next,
     admin: Option<TokenHolder>,
@@ -80,14 +87,14 @@ async fn handle_request(
 
     // Extractors fill these slots while the request is handled, and this layer reads them
     // afterwards.
-    let signer = Signer::default();
-    let reading_key = ReadingKey::default();
+    let signer = RequestSignerSlot::default();
+    let reading_key = ReaderKeySlot::default();
     let audit = AuditSlot::default();
     request.extensions_mut().insert(signer.clone());
     request.extensions_mut().insert(reading_key.clone());
     request.extensions_mut().insert(audit.clone());
 
-    let handled = match host::own_host(request.headers(), &api.hosts) {
+    let handled = match host::check_host(request.headers(), &api.own_hosts) {
         Ok(()) => timeout(REQUEST_TIMEOUT, next.run(request))
             .await
             .map_err(|_| RequestFault::TooSlow),
@@ -98,7 +105,7 @@ async fn handle_request(
     let outcome = outcome_of(&response);
     let requester = Requester {
         token_name: admin.as_ref().map(|admin| admin.name.as_str()),
-        ..Requester::at(connection.as_ref().map(Connection::address))
+        ..Requester::from_address(connection.as_ref().map(Connection::address))
     };
     record_outcome(&api, &outcome, requester);
     audit.finish(&api.registry, outcome).await;
@@ -116,19 +123,22 @@ async fn handle_request(
     api.admission.count_answer(response, connection.as_ref())
 }
 
-fn read_token_grant(request: &Request, api: &Api) -> Option<Grant> {
-    let grant = api.registry.read_token()?.grant_shown(request.headers());
+fn read_token_grant(request: &Request, api: &ApiState) -> Option<AccessGrant> {
+    let grant = api
+        .registry
+        .read_token()?
+        .grant_of_request(request.headers());
     grant.filter(|_| socket_peer(request.extensions()).is_none())
 }
 
-fn record_outcome(api: &Api, outcome: &CallOutcome, requester: Requester<'_>) {
+fn record_outcome(api: &ApiState, outcome: &CallOutcome, requester: Requester<'_>) {
     let metrics = api.registry.metrics();
     let status = outcome.status;
-    metrics.answered(status);
+    metrics.count_response(status);
 
     let is_refusal = status == StatusCode::UNAUTHORIZED || status == StatusCode::FORBIDDEN;
     if let Some(reason) = outcome.error.as_deref().filter(|_| is_refusal) {
-        metrics.refusals().note(reason, requester);
+        metrics.refusals().record(reason, requester);
     }
 
     if status == StatusCode::INTERNAL_SERVER_ERROR {
@@ -139,7 +149,12 @@ fn record_outcome(api: &Api, outcome: &CallOutcome, requester: Requester<'_>) {
 }
 
 /// Ends a stream once the token or node key that opened it loses access.
-fn until_revoked(body: Body, api: &Api, grant: Option<Grant>, key: &ReadingKey) -> Body {
+fn until_revoked(
+    body: Body,
+    api: &ApiState,
+    grant: Option<AccessGrant>,
+    key: &ReaderKeySlot,
+) -> Body {
     if body.size_hint().exact().is_some() {
         return body;
     }

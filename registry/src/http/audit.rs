@@ -19,14 +19,14 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
 use super::{
-    Api,
-    actor::{Actor, check_scope, socket_peer},
-    call::Call,
+    ApiState,
+    actor::{AuthenticatedOperator, check_scope, socket_peer},
+    call::ReceivedRequest,
     error::{ApiError, ErrorCode},
     rights::{is_any_of, is_route},
     standby::FORWARDED_FOR,
 };
-use crate::service::{AuditedCall, Registry, Repetition};
+use crate::service::{AuditRepetitionPolicy, AuditedCall, Registry};
 
 /// Most characters of a path, or of one text in a body.
 const MAX_TEXT_CHARS: usize = 256;
@@ -36,7 +36,7 @@ const MAX_ITEMS: usize = 128;
 const MAX_BODY_BYTES: usize = 32 << 10;
 const MAX_ITEMS_IN_LARGE_BODY: usize = 4;
 
-type BodyReader = fn(&Call) -> Option<Value>;
+type BodyReader = fn(&ReceivedRequest) -> Option<Value>;
 
 /// The routes whose bodies hold no secret, each with the type that its handler parses. Other bodies
 /// are left out, because read access is enough to see the audit trail.
@@ -99,7 +99,11 @@ pub(super) fn outcome_of(response: &Response) -> CallOutcome {
 }
 
 /// Records a call before it is handled, unless it is routine.
-pub(super) async fn record(actor: &Actor, call: &Call, api: &Api) -> Result<(), ApiError> {
+pub(super) async fn record(
+    actor: &AuthenticatedOperator,
+    call: &ReceivedRequest,
+    api: &ApiState,
+) -> Result<(), ApiError> {
     let request = call.parts();
     let pid = socket_peer(&request.extensions).and_then(|peer| peer.pid);
     let is_own_archiver = pid.is_some_and(|pid| api.registry.is_archiver(pid));
@@ -109,11 +113,11 @@ pub(super) async fn record(actor: &Actor, call: &Call, api: &Api) -> Result<(), 
     }
 
     let repetition = if is_any_of(request, POLLED_ROUTES) {
-        Repetition::Folded
+        AuditRepetitionPolicy::Folded
     } else if is_route(request, "POST /backup/registry") {
-        Repetition::NotArchived
+        AuditRepetitionPolicy::NotArchived
     } else {
-        Repetition::Recorded
+        AuditRepetitionPolicy::Recorded
     };
     let audited = AuditedCall::begin(&api.registry, describe(actor, call), repetition).await?;
 
@@ -123,7 +127,7 @@ pub(super) async fn record(actor: &Actor, call: &Call, api: &Api) -> Result<(), 
     Ok(())
 }
 
-fn describe(actor: &Actor, call: &Call) -> AdminCall {
+fn describe(actor: &AuthenticatedOperator, call: &ReceivedRequest) -> AdminCall {
     let request = call.parts();
     let connection = request.extensions.get::<Connection>();
     let is_on_socket = socket_peer(&request.extensions).is_some();
@@ -176,7 +180,7 @@ fn switches(request: &Parts) -> Option<String> {
     (!switches.is_empty()).then(|| switches.join("&"))
 }
 
-fn public_body(call: &Call) -> Option<String> {
+fn public_body(call: &ReceivedRequest) -> Option<String> {
     let (_, read) = PUBLIC_BODIES
         .iter()
         .find(|(route, _)| is_route(call.parts(), route))?;
@@ -191,7 +195,7 @@ fn public_body(call: &Call) -> Option<String> {
 
 /// Returns a body as its handler parses it. Parsing removes spaces, unknown fields and escapes, so
 /// a caller cannot use them to hide values.
-fn parsed_body<T: DeserializeOwned + Serialize>(call: &Call) -> Option<Value> {
+fn parsed_body<T: DeserializeOwned + Serialize>(call: &ReceivedRequest) -> Option<Value> {
     serde_json::to_value(call.json::<T>().ok()?).ok()
 }
 

@@ -18,7 +18,7 @@ use axolotl_common::{
     tokens::ca_hash_in,
 };
 use axolotl_service::{
-    http_client::{ServerFault, Trust, read_body, trusting},
+    http_client::{ServerTlsFault, TlsTrust, read_body, trusting},
     password::{self, Password},
 };
 use axolotl_settings::saved::{SavedSettings, SettingsOrigin};
@@ -40,10 +40,10 @@ use utoipa::IntoParams;
 use zeroize::Zeroizing;
 
 use super::{
-    Api, REQUEST_TIMEOUT,
+    ApiState, REQUEST_TIMEOUT,
     call::OperatorCall,
     error::{ApiError, RequestFault},
-    operator::in_path,
+    operator::path_parameter,
 };
 use crate::{backup, service::ServiceError};
 
@@ -72,12 +72,12 @@ pub struct BackupConfig {
     /// File with the CAs of the nodes' certificates.
     pub ca_file: Option<PathBuf>,
     /// The settings that go into the registry's backup.
-    pub settings: SettingsOrigin,
+    pub settings_origin: SettingsOrigin,
 }
 
 /// What a node is asked to stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Export {
+enum NodeExportKind {
     /// A snapshot of the state only.
     State,
     /// A snapshot with the older blocks.
@@ -88,7 +88,7 @@ enum Export {
     History(u64),
 }
 
-impl Export {
+impl NodeExportKind {
     fn path(self) -> String {
         match self {
             Self::State | Self::Chain => SNAPSHOT_PATH.to_owned(),
@@ -108,7 +108,7 @@ impl Export {
 
 /// The state that the backup handlers share.
 #[derive(Debug)]
-pub(super) struct BackupAccess {
+pub(super) struct BackupHandlerState {
     config: BackupConfig,
     /// One backup is encrypted at a time, since each takes 32 MiB.
     encryption_permit: Arc<Semaphore>,
@@ -118,7 +118,7 @@ pub(super) struct BackupAccess {
     revision_salt: [u8; 32],
 }
 
-impl BackupAccess {
+impl BackupHandlerState {
     pub(super) fn new(config: BackupConfig) -> Self {
         let encryption_permit = Arc::new(Semaphore::new(1));
         Self {
@@ -130,7 +130,7 @@ impl BackupAccess {
 
     /// Reads the settings and their files.
     async fn settings(self: Arc<Self>) -> Result<SavedSettings, RequestFault> {
-        spawn_blocking(move || self.config.settings.read())
+        spawn_blocking(move || self.config.settings_origin.read())
             .await
             .map_err(|_| RequestFault::Ending)?
             .map_err(|fault| unusable("settings", &fault))
@@ -146,12 +146,12 @@ impl BackupAccess {
     }
 
     /// Returns the CAs that are trusted for the certificate of the node at `url`.
-    fn trust(&self, url: &str) -> Result<Trust, RequestFault> {
+    fn trust(&self, url: &str) -> Result<TlsTrust, RequestFault> {
         let file = self.config.ca_file.as_deref();
         let Some(file) = file.filter(|_| url.starts_with("https://")) else {
-            return Ok(Trust::System);
+            return Ok(TlsTrust::System);
         };
-        Trust::from_file(file, ca_hash_in).map_err(|fault| unusable("CA_FILE", &fault))
+        TlsTrust::from_file(file, ca_hash_in).map_err(|fault| unusable("CA_FILE", &fault))
     }
 }
 
@@ -175,7 +175,7 @@ fn unusable(setting: &'static str, fault: &dyn Error) -> RequestFault {
     )
 )]
 pub(super) async fn registry(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     call: OperatorCall,
 ) -> Result<Response, ApiError> {
     let request: RegistryBackupRequest = call.json()?;
@@ -214,7 +214,7 @@ pub(super) async fn registry(
     )
 )]
 pub(super) async fn sources(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     _call: OperatorCall,
 ) -> Result<Json<Vec<BackupSource>>, ApiError> {
     Ok(Json(
@@ -250,19 +250,19 @@ pub(super) struct SnapshotQuery {
     )
 )]
 pub(super) async fn snapshot(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     id: Result<Path<NodeId>, PathRejection>,
     query: Result<Query<SnapshotQuery>, QueryRejection>,
     call: OperatorCall,
 ) -> Result<Response, ApiError> {
-    let id = in_path(id)?;
+    let id = path_parameter(id)?;
     let query = query.map_err(|e| RequestFault::BadQuery {
         detail: e.body_text(),
     })?;
     let export = if query.state_only {
-        Export::State
+        NodeExportKind::State
     } else {
-        Export::Chain
+        NodeExportKind::Chain
     };
 
     relay(api, call, id, export, query.cpu_percent).await
@@ -297,19 +297,19 @@ pub(super) struct BlocksQuery {
     )
 )]
 pub(super) async fn blocks(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     id: Result<Path<NodeId>, PathRejection>,
     query: Result<Query<BlocksQuery>, QueryRejection>,
     call: OperatorCall,
 ) -> Result<Response, ApiError> {
-    let id = in_path(id)?;
+    let id = path_parameter(id)?;
     let Query(query) = query.map_err(|e| RequestFault::BadQuery {
         detail: e.body_text(),
     })?;
     let export = if query.receipts {
-        Export::History(query.from)
+        NodeExportKind::History(query.from)
     } else {
-        Export::Blocks(query.from)
+        NodeExportKind::Blocks(query.from)
     };
 
     relay(api, call, id, export, query.cpu_percent).await
@@ -317,10 +317,10 @@ pub(super) async fn blocks(
 
 /// Asks a node for an export, and passes on each chunk as it arrives.
 async fn relay(
-    api: Api,
+    api: ApiState,
     call: OperatorCall,
     id: NodeId,
-    export: Export,
+    export: NodeExportKind,
     cpu_percent: Option<u8>,
 ) -> Result<Response, ApiError> {
     let cpu_percent = cpu_percent.unwrap_or(DEFAULT_CPU_PERCENT);
@@ -329,7 +329,7 @@ async fn relay(
         return Err(RequestFault::BadQuery { detail }.into());
     }
 
-    let includes_old_blocks = export != Export::State;
+    let includes_old_blocks = export != NodeExportKind::State;
     let (urls, ticket) = api
         .registry
         .snapshot_ticket(id, includes_old_blocks, cpu_percent)
@@ -352,16 +352,16 @@ async fn relay(
         let _busy = &busy;
         chunk
     });
-    let chunks = chunks.take_until(api.registry.ending().clone().cancelled_owned());
+    let chunks = chunks.take_until(api.registry.shutdown_token().clone().cancelled_owned());
     Ok((BINARY_CONTENT_TYPE, Body::from_stream(chunks)).into_response())
 }
 
 /// Presents the ticket at the first of a node's addresses that answers, and returns the response
 /// with the export.
 async fn ask(
-    access: &BackupAccess,
+    access: &BackupHandlerState,
     urls: &[String],
-    export: Export,
+    export: NodeExportKind,
     ticket: &SnapshotReadTicket,
 ) -> Result<reqwest::Response, RequestFault> {
     let mut causes = Vec::new();
@@ -386,8 +386,8 @@ async fn ask(
 
 async fn send_ticket(
     url: &str,
-    export: Export,
-    trust: Trust,
+    export: NodeExportKind,
+    trust: TlsTrust,
     connect_timeout: Duration,
     ticket: &SnapshotReadTicket,
 ) -> reqwest::Result<reqwest::Response> {
@@ -405,8 +405,8 @@ async fn send_ticket(
 
 /// Returns why a call to a node failed, for people.
 fn describe_failure(url: &str, error: reqwest::Error) -> String {
-    match ServerFault::behind(&error) {
-        Some(ServerFault::OtherCa) => {
+    match ServerTlsFault::from_error_chain(&error) {
+        Some(ServerTlsFault::OtherCa) => {
             format!("the registry does not trust the certificate of {url}; set CA_FILE for it")
         }
         Some(fault) => format!("{url}: {fault}"),
@@ -420,7 +420,7 @@ fn describe_failure(url: &str, error: reqwest::Error) -> String {
 /// Returns a node's response unless it is a refusal.
 async fn check_accepted(
     url: &str,
-    export: Export,
+    export: NodeExportKind,
     response: reqwest::Response,
 ) -> Result<reqwest::Response, RequestFault> {
     let failed = |error: reqwest::Error| RequestFault::NoSnapshot {
@@ -453,7 +453,7 @@ async fn check_accepted(
     )
 )]
 pub(super) async fn progress(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     call: OperatorCall,
 ) -> Result<Json<ArchiverReportResponse>, ApiError> {
     let report: ArchiverReport = call.json()?;
@@ -488,7 +488,7 @@ pub(super) async fn progress(
     )
 )]
 pub(super) async fn archives(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     _call: OperatorCall,
 ) -> Result<Json<Vec<BackupArchiveIdentity>>, ApiError> {
     Ok(Json(
@@ -509,7 +509,7 @@ pub(super) async fn archives(
     )
 )]
 pub(super) async fn forget_archives(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     _call: OperatorCall,
 ) -> Result<StatusCode, ApiError> {
     api.registry
@@ -532,7 +532,7 @@ pub(super) async fn forget_archives(
     )
 )]
 pub(super) async fn disown(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     call: OperatorCall,
 ) -> Result<StatusCode, ApiError> {
     let request: DisownTimelineRequest = call.json()?;
@@ -555,7 +555,7 @@ pub(super) async fn disown(
     )
 )]
 pub(super) async fn success(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     call: OperatorCall,
 ) -> Result<StatusCode, ApiError> {
     let report = call.json()?;
@@ -587,7 +587,7 @@ pub(super) struct FailureQuery {
     )
 )]
 pub(super) async fn failure(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     query: Result<Query<FailureQuery>, QueryRejection>,
     call: OperatorCall,
 ) -> Result<StatusCode, ApiError> {

@@ -11,7 +11,7 @@ use axolotl_common::{
 use axolotl_registry_core::VerifiedCaller;
 use axolotl_service::{
     bearer::BearerToken,
-    http_server::{Body, BodyBudget, BodyError, Busy, Connection},
+    http_server::{BodyBudget, BodyError, BudgetedBody, BusyConnectionGuard, Connection},
 };
 use axum::{
     Extension,
@@ -24,12 +24,12 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use super::{
-    Api, REQUEST_TIMEOUT,
-    actor::{Actor, check_scope},
-    admission::{Caller, RequestPermit},
+    ApiState, REQUEST_TIMEOUT,
+    actor::{AuthenticatedOperator, check_scope},
+    admission::{CallerClass, RequestPermit},
     audit,
     error::{ApiError, RequestFault},
-    reader::may_read,
+    reader::authorise_read,
 };
 use crate::service::wall_ms;
 
@@ -56,21 +56,21 @@ pub(super) fn history_limit() -> Extension<BodyLimit> {
 
 /// A request that has arrived completely, with its concurrency permit.
 #[derive(Debug)]
-pub(super) struct Call {
+pub(super) struct ReceivedRequest {
     parts: Parts,
-    body: Body,
+    body: BudgetedBody,
     /// The signer, or the fault of the signature; `None` for an unsigned request.
-    signed: Option<Result<VerifiedCaller, ApiError>>,
+    verified_signer: Option<Result<VerifiedCaller, ApiError>>,
     /// The token that the signer has proven to have.
-    token: Option<TokenId>,
+    proven_token_id: Option<TokenId>,
     _permit: RequestPermit,
 }
 
 /// The key that signed a request, for layers that see only the answer.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Signer(Arc<OnceLock<PublicKey>>);
+pub(super) struct RequestSignerSlot(Arc<OnceLock<PublicKey>>);
 
-impl Signer {
+impl RequestSignerSlot {
     /// Returns the key, if the request had a valid signature.
     pub(super) fn get(&self) -> Option<&PublicKey> {
         self.0.get()
@@ -83,7 +83,7 @@ pub(super) async fn read_body(
     max_bytes: usize,
     budget: &BodyBudget,
     connection: Option<&Connection>,
-) -> Result<Body, RequestFault> {
+) -> Result<BudgetedBody, RequestFault> {
     let deadline = Instant::now() + REQUEST_TIMEOUT;
     let read = budget.read(&mut body, max_bytes, deadline, connection);
     let error = match read.await {
@@ -113,46 +113,53 @@ pub(super) async fn read_body(
 /// Reads a whole request, identifies its signer, and takes a concurrency permit for it.
 async fn receive_call(
     request: Request,
-    api: &Api,
-    caller: Option<Caller>,
-) -> Result<Call, ApiError> {
+    api: &ApiState,
+    caller: Option<CallerClass>,
+) -> Result<ReceivedRequest, ApiError> {
     let (parts, body) = request.into_parts();
     let connection = parts.extensions.get::<Connection>();
     let max_bytes = parts
         .extensions
         .get::<BodyLimit>()
         .map_or(MAX_BODY_BYTES, |limit| limit.0);
-    let body = read_body(body, max_bytes, &api.admission.bodies, connection).await?;
+    let body = read_body(
+        body,
+        max_bytes,
+        &api.admission.request_body_budget,
+        connection,
+    )
+    .await?;
 
     let signed = parts
         .headers
         .contains_key(HEADER_KEY)
         .then(|| verify(&parts, &body, api));
     let signer = signed.as_ref().and_then(|signed| signed.as_ref().ok());
-    if let (Some(signer_slot), Some(signer)) = (parts.extensions.get::<Signer>(), signer) {
+    if let (Some(signer_slot), Some(signer)) = (parts.extensions.get::<RequestSignerSlot>(), signer)
+    {
         // The slot is still empty, because a request has only one signer.
         let _ = signer_slot.0.set(signer.key);
     }
 
     let token = signer.and_then(|_| proven_token(&parts.headers, api));
     let caller = caller.unwrap_or_else(|| match (signer, &token) {
-        (Some(_), Some(TokenId::Instance(_))) => Caller::Known,
-        (Some(signer), _) if api.registry.trusts(&signer.key) => Caller::Known,
-        _ => Caller::Unknown,
+        (Some(_), Some(TokenId::Instance(_))) => CallerClass::Known,
+        (Some(signer), _) if api.registry.trusts(&signer.key) => CallerClass::Known,
+        _ => CallerClass::Unknown,
     });
     let permit = api.admission.admit(caller, connection)?;
-    Ok(Call {
+    Ok(ReceivedRequest {
         parts,
         body,
-        signed,
-        token,
+        verified_signer: signed,
+        proven_token_id: token,
         _permit: permit,
     })
 }
 
 /// Returns the token that the signer of a request has proven to have. The request's signature must
 /// have been checked already.
-fn proven_token(headers: &HeaderMap, api: &Api) -> Option<TokenId> {
+fn proven_token(headers: &HeaderMap, api: &ApiState) -> Option<TokenId> {
     let proof: TokenPossessionProof = text(headers, HEADER_TOKEN)?.parse().ok()?;
     let signature = RequestSignature::from_headers(|name| text(headers, name)).ok()?;
     let is_valid = api.registry.token_key().accepts(&proof, &signature);
@@ -165,7 +172,11 @@ fn signed_path(parts: &Parts) -> &str {
 }
 
 /// Checks the signature of a request. The registry checks the anti-replay counter later.
-pub(super) fn verify(parts: &Parts, body: &[u8], api: &Api) -> Result<VerifiedCaller, ApiError> {
+pub(super) fn verify(
+    parts: &Parts,
+    body: &[u8],
+    api: &ApiState,
+) -> Result<VerifiedCaller, ApiError> {
     let signature = RequestSignature::from_headers(|name| text(&parts.headers, name))?;
     let path = signed_path(parts);
     let now_ms = wall_ms();
@@ -187,10 +198,10 @@ pub(super) fn verify(parts: &Parts, body: &[u8], api: &Api) -> Result<VerifiedCa
     })
 }
 
-impl FromRequest<Api> for Call {
+impl FromRequest<ApiState> for ReceivedRequest {
     type Rejection = ApiError;
 
-    async fn from_request(request: Request, api: &Api) -> Result<Self, ApiError> {
+    async fn from_request(request: Request, api: &ApiState) -> Result<Self, ApiError> {
         receive_call(request, api, None).await
     }
 }
@@ -204,21 +215,21 @@ pub(super) struct OnControlSocket {
 
 /// A call of an operator. The body is read only after the operator is authenticated.
 #[derive(Debug)]
-pub(super) struct OperatorCall(Call);
+pub(super) struct OperatorCall(ReceivedRequest);
 
-impl FromRequest<Api> for OperatorCall {
+impl FromRequest<ApiState> for OperatorCall {
     type Rejection = ApiError;
 
-    async fn from_request(request: Request, api: &Api) -> Result<Self, ApiError> {
+    async fn from_request(request: Request, api: &ApiState) -> Result<Self, ApiError> {
         check_same_origin(request.headers())?;
-        let actor = Actor::of(&request, api)?;
-        let call = receive_call(request, api, Some(Caller::Known)).await?;
+        let actor = AuthenticatedOperator::of(&request, api)?;
+        let call = receive_call(request, api, Some(CallerClass::Known)).await?;
 
         // Record the call before checking its scope, so that the audit trail shows refused attempts
         // too.
         audit::record(&actor, &call, api).await?;
         check_scope(actor.scope, &call.parts)?;
-        call.mutating()?;
+        call.check_mutating()?;
         Ok(Self(call))
     }
 }
@@ -235,44 +246,47 @@ impl OperatorCall {
         self.0.parts.extensions.get::<OnControlSocket>().is_some()
     }
 
-    /// See [`Call::streaming`].
-    pub(super) fn streaming(&self) -> Option<Busy> {
-        self.0.streaming()
+    /// See [`ReceivedRequest::mark_streaming`].
+    pub(super) fn streaming(&self) -> Option<BusyConnectionGuard> {
+        self.0.mark_streaming()
     }
 }
 
 /// A call of a history reader, a process that serves stored blocks. The reader presents the admin
 /// token, or the token that the runtime gave it. These calls are too frequent for the audit trail.
 #[derive(Debug)]
-pub(super) struct ReaderCall {
-    call: Call,
+pub(super) struct HistoryReaderCall {
+    call: ReceivedRequest,
     /// Whether the runtime started the reader.
-    pub(super) is_managed: bool,
+    pub(super) is_started_by_runtime: bool,
 }
 
-impl FromRequest<Api> for ReaderCall {
+impl FromRequest<ApiState> for HistoryReaderCall {
     type Rejection = ApiError;
 
-    async fn from_request(request: Request, api: &Api) -> Result<Self, ApiError> {
+    async fn from_request(request: Request, api: &ApiState) -> Result<Self, ApiError> {
         check_same_origin(request.headers())?;
         let token = api.registry.reader_token().reveal().parse::<BearerToken>();
-        let is_managed = token.is_ok_and(|token| token.is_shown(request.headers()));
+        let is_managed = token.is_ok_and(|token| token.is_presented(request.headers()));
         let scope = if is_managed {
             None
         } else {
-            Actor::of(&request, api)?.scope
+            AuthenticatedOperator::of(&request, api)?.scope
         };
 
-        let call = receive_call(request, api, Some(Caller::Known)).await?;
+        let call = receive_call(request, api, Some(CallerClass::Known)).await?;
         check_scope(scope, &call.parts)?;
-        Ok(Self { call, is_managed })
+        Ok(Self {
+            call,
+            is_started_by_runtime: is_managed,
+        })
     }
 }
 
-impl ReaderCall {
+impl HistoryReaderCall {
     /// Reads a body of JSON.
     pub(super) fn json<T: DeserializeOwned>(&self) -> Result<T, RequestFault> {
-        self.call.mutating()?;
+        self.call.check_mutating()?;
         self.call.json()
     }
 
@@ -288,13 +302,13 @@ pub(super) enum ReportCall {
     /// A caller with the admin token.
     Operator(OperatorCall),
     /// The node that signed the request.
-    Node(Call),
+    Node(ReceivedRequest),
 }
 
-impl FromRequest<Api> for ReportCall {
+impl FromRequest<ApiState> for ReportCall {
     type Rejection = ApiError;
 
-    async fn from_request(request: Request, api: &Api) -> Result<Self, ApiError> {
+    async fn from_request(request: Request, api: &ApiState) -> Result<Self, ApiError> {
         let headers = request.headers();
         let is_operator_call =
             headers.contains_key(header::AUTHORIZATION) || !headers.contains_key(HEADER_KEY);
@@ -304,8 +318,8 @@ impl FromRequest<Api> for ReportCall {
             ));
         }
 
-        let call = Call::from_request(request, api).await?;
-        call.mutating()?;
+        let call = ReceivedRequest::from_request(request, api).await?;
+        call.check_mutating()?;
         Ok(Self::Node(call))
     }
 }
@@ -350,7 +364,7 @@ fn check_same_origin(headers: &HeaderMap) -> Result<(), RequestFault> {
     })
 }
 
-impl Call {
+impl ReceivedRequest {
     /// Returns the request without its body.
     pub(super) fn parts(&self) -> &Parts {
         &self.parts
@@ -362,8 +376,8 @@ impl Call {
     }
 
     /// Checks that the caller may read what the registry knows.
-    pub(super) fn may_read(&self, api: &Api) -> Result<(), ApiError> {
-        may_read(&self.parts, api)
+    pub(super) fn may_read(&self, api: &ApiState) -> Result<(), ApiError> {
+        authorise_read(&self.parts, api)
     }
 
     fn text(&self, name: impl header::AsHeaderName) -> Option<&str> {
@@ -372,7 +386,7 @@ impl Call {
 
     /// Checks the rules for every mutating call: its origin is not a foreign web page, and its
     /// body, if any, has the content type JSON.
-    pub(super) fn mutating(&self) -> Result<(), RequestFault> {
+    pub(super) fn check_mutating(&self) -> Result<(), RequestFault> {
         check_same_origin(&self.parts.headers)?;
         if self.body.is_empty() {
             return Ok(());
@@ -414,18 +428,18 @@ impl Call {
 
     /// Returns whether the call claims to be signed by a node, validly or not.
     pub(super) fn claims_signature(&self) -> bool {
-        self.signed.is_some()
+        self.verified_signer.is_some()
     }
 
     /// Marks the connection busy for as long as a stream is open on it.
-    pub(super) fn streaming(&self) -> Option<Busy> {
+    pub(super) fn mark_streaming(&self) -> Option<BusyConnectionGuard> {
         let connection = self.parts.extensions.get::<Connection>();
         connection.map(Connection::busy)
     }
 
     /// Returns the signer, whose signature was checked.
-    pub(super) fn signed(&self, api: &Api) -> Result<VerifiedCaller, ApiError> {
-        match &self.signed {
+    pub(super) fn signed(&self, api: &ApiState) -> Result<VerifiedCaller, ApiError> {
+        match &self.verified_signer {
             Some(signed) => signed.clone(),
             None => verify(&self.parts, &self.body, api),
         }
@@ -446,8 +460,8 @@ impl Call {
     }
 
     /// Returns whether a registered node signed the call.
-    pub(super) fn is_known(&self, api: &Api) -> bool {
-        self.signed
+    pub(super) fn is_known(&self, api: &ApiState) -> bool {
+        self.verified_signer
             .as_ref()
             .and_then(|signed| signed.as_ref().ok())
             .is_some_and(|signer| api.registry.knows(&signer.key))
@@ -455,6 +469,6 @@ impl Call {
 
     /// Returns the token that the signer has proven to have.
     pub(super) fn token(&self) -> Option<&TokenId> {
-        self.token.as_ref()
+        self.proven_token_id.as_ref()
     }
 }

@@ -4,7 +4,7 @@ use std::{collections::VecDeque, convert::Infallible, time::Duration};
 
 use axolotl_common::registry_api::{ControlAnswer, Directive, Notice, Problem, SignedDirective};
 use axolotl_registry_core::{ControlStream, SentDirectives};
-use axolotl_service::http_server::Busy;
+use axolotl_service::http_server::BusyConnectionGuard;
 use axum::{
     Json,
     body::{Body, Bytes},
@@ -24,8 +24,8 @@ use tokio::{
 use utoipa::IntoParams;
 
 use super::{
-    Api, KEEP_ALIVE,
-    call::Call,
+    ApiState, KEEP_ALIVE,
+    call::ReceivedRequest,
     error::{ApiError, RequestFault},
 };
 use crate::service::{Registry, ServiceError};
@@ -34,7 +34,7 @@ use crate::service::{Registry, ServiceError};
 /// then, the answers to the lists use only a quarter of a validator's rate limit.
 const PEERS_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The next directives, with the updated record of what was sent; see [`Registry::orders`].
+/// The next directives, with the updated record of what was sent; see [`Registry::poll_directives`].
 type Orders = Result<Option<(Vec<SignedDirective>, SentDirectives)>, ServiceError>;
 
 struct DirectiveStream {
@@ -42,14 +42,14 @@ struct DirectiveStream {
     stream: ControlStream,
     streams_changed: watch::Receiver<u64>,
     is_first_poll: bool,
-    sent: SentDirectives,
+    sent_directives: SentDirectives,
     ready_directives: VecDeque<SignedDirective>,
     /// The request for the next directives, while it is in progress. Signing may be slow, so
     /// keep-alives are sent meanwhile.
-    pending_orders: Option<BoxFuture<'static, Orders>>,
+    pending_directive_poll: Option<BoxFuture<'static, Orders>>,
     /// The earliest time to request further directives; see [`PEERS_INTERVAL`].
     paused_until: Option<Instant>,
-    _busy: Option<Busy>,
+    _connection_busy_guard: Option<BusyConnectionGuard>,
 }
 
 impl DirectiveStream {
@@ -64,16 +64,16 @@ impl DirectiveStream {
                 return Some(json_line(&directive));
             }
 
-            if let Some(pending_orders) = &mut self.pending_orders {
+            if let Some(pending_orders) = &mut self.pending_directive_poll {
                 let orders = tokio::select! {
                     biased;
                     orders = pending_orders => orders,
                     () = sleep(KEEP_ALIVE) => return Some(Bytes::from_static(b"\n")),
                 };
-                self.pending_orders = None;
+                self.pending_directive_poll = None;
                 let (directives, sent) = orders.ok()??;
                 self.ready_directives = directives.into();
-                self.sent = sent;
+                self.sent_directives = sent;
                 continue;
             }
 
@@ -81,7 +81,7 @@ impl DirectiveStream {
             if !std::mem::take(&mut self.is_first_poll) {
                 tokio::select! {
                     biased;
-                    () = self.registry.ending().cancelled() => return None,
+                    () = self.registry.shutdown_token().cancelled() => return None,
                     changed = self.streams_changed.changed() => changed.ok()?,
                     () = sleep(KEEP_ALIVE) => return Some(Bytes::from_static(b"\n")),
                 }
@@ -93,10 +93,11 @@ impl DirectiveStream {
             // Mark the change as seen before requesting directives, so that a later change wakes
             // this task again.
             self.streams_changed.borrow_and_update();
-            let sent = std::mem::take(&mut self.sent);
+            let sent = std::mem::take(&mut self.sent_directives);
             let registry = self.registry.clone();
             let stream = self.stream.clone();
-            self.pending_orders = Some(async move { registry.orders(&stream, sent).await }.boxed());
+            self.pending_directive_poll =
+                Some(async move { registry.poll_directives(&stream, sent).await }.boxed());
         }
     }
 }
@@ -143,9 +144,9 @@ pub(super) struct ControlQuery {
     )
 )]
 pub(super) async fn control(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     query: Result<Query<ControlQuery>, QueryRejection>,
-    call: Call,
+    call: ReceivedRequest,
 ) -> Result<Response, ApiError> {
     let query = query.map_err(|e| RequestFault::BadQuery {
         detail: e.body_text(),
@@ -157,17 +158,17 @@ pub(super) async fn control(
     let directives = DirectiveStream {
         stream: api
             .registry
-            .of_node(&signed.key)
+            .for_node(&signed.key)
             .call(move |core, at| core.nodes().open_control_stream(at, signed, after))
             .await?,
         registry: api.registry,
         streams_changed,
         is_first_poll: true,
-        sent: SentDirectives::after(after),
+        sent_directives: SentDirectives::after(after),
         ready_directives: VecDeque::new(),
-        pending_orders: None,
+        pending_directive_poll: None,
         paused_until: None,
-        _busy: call.streaming(),
+        _connection_busy_guard: call.mark_streaming(),
     };
 
     let lines = stream::unfold(directives, |mut directives| async move {
@@ -193,10 +194,10 @@ pub(super) async fn control(
     )
 )]
 pub(super) async fn answers(
-    State(api): State<Api>,
-    call: Call,
+    State(api): State<ApiState>,
+    call: ReceivedRequest,
 ) -> Result<(StatusCode, Json<Notice>), ApiError> {
-    call.mutating()?;
+    call.check_mutating()?;
     let signed = call.signed(&api)?;
     let answer: ControlAnswer = call.json()?;
 
@@ -205,7 +206,7 @@ pub(super) async fn answers(
         answer.directive_number
     );
     api.registry
-        .of_node(&signed.key)
+        .for_node(&signed.key)
         .call(move |core, at| core.nodes().answer_directive(at, signed, answer))
         .await?;
     Ok((StatusCode::ACCEPTED, Json(Notice::new("noted", text))))

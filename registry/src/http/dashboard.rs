@@ -4,7 +4,7 @@
 //! token. The page reads `/live` and `/status` like any other client, and asks the gateway for
 //! blocks and transactions. The registry sees no JSON-RPC.
 
-use axolotl_pages::{DASHBOARD, File, REFERENCE};
+use axolotl_pages::{DASHBOARD, REFERENCE, StaticWebFile};
 use axum::{
     Json,
     extract::State,
@@ -14,21 +14,21 @@ use axum::{
 use serde::Serialize;
 
 use super::{
-    Api, GatewayAddress,
+    ApiState, GatewayAddress,
     admission::RequestPermit,
     error::{ApiError, RequestFault},
     gateway::policy_source,
 };
 
 /// Returns the gateway's origin, as the browser that sent these headers reaches it.
-fn gateway_url(api: &Api, headers: &HeaderMap) -> Option<String> {
+fn gateway_url(api: &ApiState, headers: &HeaderMap) -> Option<String> {
     let host = headers.get(header::HOST);
     api.gateway
         .seen_from(host.and_then(|host| host.to_str().ok()))
 }
 
 /// Answers with a file, or with 304 if the browser has it.
-fn serve_file(file: &File, api: &Api, headers: &HeaderMap) -> Response {
+fn serve_file(file: &StaticWebFile, api: &ApiState, headers: &HeaderMap) -> Response {
     let source = gateway_url(api, headers).map(|url| policy_source(&url));
     axolotl_pages::serve(file, source.as_deref(), headers)
 }
@@ -44,7 +44,7 @@ fn serve_file(file: &File, api: &Api, headers: &HeaderMap) -> Response {
     )
 )]
 pub(super) async fn page(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     headers: HeaderMap,
     _permit: RequestPermit,
 ) -> Response {
@@ -58,7 +58,7 @@ pub(super) async fn explorer_link(uri: Uri, _permit: RequestPermit) -> Redirect 
 
 /// Answers with the reference of the API, which the browser makes from `/openapi.json`.
 pub(super) async fn reference(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     headers: HeaderMap,
     _permit: RequestPermit,
 ) -> Response {
@@ -70,12 +70,12 @@ pub(super) async fn reference(
 /// # Errors
 /// When there is no such file.
 pub(super) async fn file(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     uri: Uri,
     headers: HeaderMap,
     _permit: RequestPermit,
 ) -> Result<Response, ApiError> {
-    let file = File::at(uri.path()).ok_or_else(|| RequestFault::NoSuchPath {
+    let file = StaticWebFile::at(uri.path()).ok_or_else(|| RequestFault::NoSuchPath {
         path: uri.path().to_owned(),
     })?;
     Ok(serve_file(file, &api, &headers))
@@ -91,7 +91,7 @@ pub(super) struct PageSettings {
 
 /// Answers with the settings of the page.
 pub(super) async fn settings(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     headers: HeaderMap,
     _permit: RequestPermit,
 ) -> Json<PageSettings> {

@@ -3,7 +3,7 @@
 use std::{collections::VecDeque, convert::Infallible};
 
 use axolotl_common::registry_api::{Event, Problem};
-use axolotl_service::http_server::Busy;
+use axolotl_service::http_server::BusyConnectionGuard;
 use axum::{
     extract::State,
     http::HeaderMap,
@@ -13,8 +13,8 @@ use futures::{Stream, stream};
 use tokio::sync::{OwnedSemaphorePermit, watch};
 
 use super::{
-    Api, KEEP_ALIVE,
-    call::Call,
+    ApiState, KEEP_ALIVE,
+    call::ReceivedRequest,
     error::{ApiError, RequestFault},
 };
 use crate::service::Registry;
@@ -25,7 +25,7 @@ struct EventSubscription {
     last_sent_id: u64,
     ready_events: VecDeque<Event>,
     _permit: OwnedSemaphorePermit,
-    _busy: Option<Busy>,
+    _connection_busy_guard: Option<BusyConnectionGuard>,
 }
 
 impl EventSubscription {
@@ -49,7 +49,7 @@ impl EventSubscription {
             if self.ready_events.is_empty() {
                 tokio::select! {
                     biased;
-                    () = self.registry.ending().cancelled() => return None,
+                    () = self.registry.shutdown_token().cancelled() => return None,
                     changed = self.newest_event_id.changed() => changed.ok()?,
                 }
             }
@@ -92,13 +92,13 @@ pub(super) fn last_event_id(headers: &HeaderMap) -> Result<u64, RequestFault> {
     )
 )]
 pub(super) async fn events(
-    State(api): State<Api>,
-    call: Call,
+    State(api): State<ApiState>,
+    call: ReceivedRequest,
 ) -> Result<Sse<impl Stream<Item = Result<sse::Event, Infallible>>>, ApiError> {
     call.may_read(&api)?;
     let last_sent_id = last_event_id(call.headers())?;
     let permit = api
-        .event_streams
+        .event_stream_permits
         .clone()
         .try_acquire_owned()
         .map_err(|_| RequestFault::Busy)?;
@@ -109,7 +109,7 @@ pub(super) async fn events(
         last_sent_id,
         ready_events: VecDeque::new(),
         _permit: permit,
-        _busy: call.streaming(),
+        _connection_busy_guard: call.mark_streaming(),
     };
     let events = stream::unfold(subscription, |mut subscription| async move {
         let event = subscription.next().await?;

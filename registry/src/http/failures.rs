@@ -4,8 +4,8 @@ use axolotl_common::registry_api::{ConsensusFailure, Notice, Problem};
 use axum::{Json, extract::State, http::StatusCode};
 
 use super::{
-    Api,
-    call::{Call, ReportCall},
+    ApiState,
+    call::{ReceivedRequest, ReportCall},
     error::ApiError,
 };
 
@@ -23,7 +23,7 @@ use super::{
     )
 )]
 pub(super) async fn consensus_failure(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     call: ReportCall,
 ) -> Result<(StatusCode, Json<Notice>), ApiError> {
     let (signed, report) = match call {
@@ -48,8 +48,11 @@ pub(super) async fn consensus_failure(
         (status = 429, body = Problem, description = "rate limit exceeded for this key"),
     )
 )]
-pub(super) async fn disk_full(State(api): State<Api>, call: Call) -> Result<StatusCode, ApiError> {
-    call.mutating()?;
+pub(super) async fn disk_full(
+    State(api): State<ApiState>,
+    call: ReceivedRequest,
+) -> Result<StatusCode, ApiError> {
+    call.check_mutating()?;
     api.registry.disk_full(call.signed(&api)?).await?;
     Ok(StatusCode::NO_CONTENT)
 }

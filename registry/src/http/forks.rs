@@ -6,9 +6,9 @@ use axolotl_common::{
 };
 use axum::{Json, extract::State, http::StatusCode};
 
-use super::{Accepted, Api, call::OperatorCall};
+use super::{Accepted, ApiState, call::OperatorCall};
 
-async fn change(api: Api, change: ForkChange) -> Accepted {
+async fn change(api: ApiState, change: ForkChange) -> Accepted {
     let answer = api
         .registry
         .call(move |core, at| core.governance().change_forks(at, change))
@@ -29,7 +29,7 @@ async fn change(api: Api, change: ForkChange) -> Accepted {
              in progress"),
     )
 )]
-pub(super) async fn activate(State(api): State<Api>, call: OperatorCall) -> Accepted {
+pub(super) async fn activate(State(api): State<ApiState>, call: OperatorCall) -> Accepted {
     let activation: ForkActivation = call.json()?;
     change(api, ForkChange::Activate(activation)).await
 }
@@ -43,6 +43,6 @@ pub(super) async fn activate(State(api): State<Api>, call: OperatorCall) -> Acce
         (status = 409, body = Problem, description = "no activation is pending, or a validator set change is in progress"),
     )
 )]
-pub(super) async fn cancel(State(api): State<Api>, _call: OperatorCall) -> Accepted {
+pub(super) async fn cancel(State(api): State<ApiState>, _call: OperatorCall) -> Accepted {
     change(api, ForkChange::Cancel).await
 }

@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_policy_source_has_no_path_and_no_ipv6_address() {
+    fn a_content_security_policy_source_drops_the_path_and_replaces_an_ipv6_host_with_a_wildcard() {
         assert_eq!(
             policy_source("https://chain.example/rpc"),
             "https://chain.example"

@@ -16,8 +16,8 @@ use tokio::fs::File;
 use tokio_util::io::ReaderStream;
 
 use super::{
-    Api,
-    call::Call,
+    ApiState,
+    call::ReceivedRequest,
     error::{ApiError, RequestFault},
 };
 
@@ -37,7 +37,10 @@ const SUMMARY_PATH: &str = "/genesis/summary";
         (status = 503, body = Problem, description = "too many streams"),
     )
 )]
-pub(super) async fn genesis(State(api): State<Api>, call: Call) -> Result<Response, ApiError> {
+pub(super) async fn genesis(
+    State(api): State<ApiState>,
+    call: ReceivedRequest,
+) -> Result<Response, ApiError> {
     call.may_read(&api)?;
 
     let genesis = api
@@ -57,7 +60,7 @@ pub(super) async fn genesis(State(api): State<Api>, call: Call) -> Result<Respon
     let permit = if call.is_known(&api) {
         None
     } else {
-        let streams = api.event_streams.clone();
+        let streams = api.event_stream_permits.clone();
         let permit = streams.try_acquire_owned();
         Some(permit.map_err(|_| RequestFault::Busy)?)
     };
@@ -68,7 +71,7 @@ pub(super) async fn genesis(State(api): State<Api>, call: Call) -> Result<Respon
         RequestFault::Failed
     })?;
 
-    let guards = (permit, call.streaming());
+    let guards = (permit, call.mark_streaming());
     let chunks = ReaderStream::with_capacity(file, CHUNK_BYTES).map(move |chunk| {
         // Hold the permit and keep the connection marked as busy until the last chunk is taken.
         let _guards = &guards;
@@ -90,7 +93,10 @@ pub(super) async fn genesis(State(api): State<Api>, call: Call) -> Result<Respon
         (status = 404, body = Problem, description = "no summary: the genesis is still forming, or has few accounts"),
     )
 )]
-pub(super) async fn summary(State(api): State<Api>, call: Call) -> Result<Response, ApiError> {
+pub(super) async fn summary(
+    State(api): State<ApiState>,
+    call: ReceivedRequest,
+) -> Result<Response, ApiError> {
     call.may_read(&api)?;
 
     let path = api.registry.genesis_summary_file();

@@ -31,8 +31,8 @@ use tokio::{
 use utoipa::IntoParams;
 
 use super::{
-    Api, REQUEST_TIMEOUT,
-    call::{Call, OperatorCall, ReaderCall},
+    ApiState, REQUEST_TIMEOUT,
+    call::{HistoryReaderCall, OperatorCall, ReceivedRequest},
     error::{ApiError, RequestFault},
 };
 
@@ -48,9 +48,9 @@ const MAX_REQUEST_DIGITS: usize = 8 << 10;
 
 /// A request that waits for its answer.
 #[derive(Debug)]
-struct PendingRequest {
-    id: ProcessId,
-    reader: ProcessId,
+struct PendingHistoryRequest {
+    request_id: ProcessId,
+    reader_id: ProcessId,
     /// `None` once the reader has fetched the request.
     request_hex: Option<String>,
     answer_sender: oneshot::Sender<Bytes>,
@@ -58,15 +58,15 @@ struct PendingRequest {
 
 /// The requests under way.
 #[derive(Debug, Default)]
-pub(super) struct Relay {
-    waiting: Mutex<Vec<PendingRequest>>,
+pub(super) struct HistoryRelay {
+    pending_requests: Mutex<Vec<PendingHistoryRequest>>,
     request_added: Notify,
 }
 
-impl Relay {
+impl HistoryRelay {
     /// Locks the pending requests, and drops those whose nodes have stopped waiting.
-    fn waiting(&self) -> MutexGuard<'_, Vec<PendingRequest>> {
-        let mut waiting = self.waiting.lock();
+    fn waiting(&self) -> MutexGuard<'_, Vec<PendingHistoryRequest>> {
+        let mut waiting = self.pending_requests.lock();
         waiting.retain(|pending| !pending.answer_sender.is_closed());
         waiting
     }
@@ -75,9 +75,9 @@ impl Relay {
     /// are pending, or no answer arrives in time.
     async fn ask(&self, reader: ProcessId, request_hex: String) -> Option<Bytes> {
         let (answer_sender, answer_receiver) = oneshot::channel();
-        let request = PendingRequest {
-            id: ProcessId::generate(),
-            reader,
+        let request = PendingHistoryRequest {
+            request_id: ProcessId::generate(),
+            reader_id: reader,
             request_hex: Some(request_hex),
             answer_sender,
         };
@@ -97,10 +97,12 @@ impl Relay {
 
     /// Waits for the next request to a reader.
     async fn next(&self, reader: ProcessId) -> RelayedBlockRequest {
-        let take = |pending: &mut PendingRequest| {
-            let request_hex = pending.request_hex.take_if(|_| pending.reader == reader)?;
+        let take = |pending: &mut PendingHistoryRequest| {
+            let request_hex = pending
+                .request_hex
+                .take_if(|_| pending.reader_id == reader)?;
             Some(RelayedBlockRequest {
-                id: pending.id,
+                id: pending.request_id,
                 request_hex,
             })
         };
@@ -119,7 +121,7 @@ impl Relay {
     fn answer(&self, id: ProcessId, bytes: Bytes) {
         if let Some(request) = self
             .waiting()
-            .extract_if(.., |pending| pending.id == id)
+            .extract_if(.., |pending| pending.request_id == id)
             .next()
         {
             // Sending fails if the node has just stopped waiting, which is fine.
@@ -149,13 +151,13 @@ fn id_in(path: Result<Path<ProcessId>, PathRejection>) -> Result<ProcessId, Requ
     )
 )]
 pub(super) async fn offer(
-    State(api): State<Api>,
-    call: ReaderCall,
+    State(api): State<ApiState>,
+    call: HistoryReaderCall,
 ) -> Result<Json<OldBlocksOfferResponse>, ApiError> {
     let offer: OldBlocksOffer = call.json()?;
     let reader = offer.serving_process_id;
     let offered_blocks = offer.offered_blocks.clone();
-    let is_managed = call.is_managed;
+    let is_managed = call.is_started_by_runtime;
 
     let mut response = api
         .registry
@@ -170,7 +172,9 @@ pub(super) async fn offer(
     let offers_missing_blocks = offered_blocks
         .is_some_and(|offered| !offered.intersection(&response.missing_blocks).is_empty());
     if offers_missing_blocks {
-        response.relayed_block_request = timeout(POLL_TIMEOUT, api.relay.next(reader)).await.ok();
+        response.relayed_block_request = timeout(POLL_TIMEOUT, api.history_relay.next(reader))
+            .await
+            .ok();
     }
     Ok(Json(response))
 }
@@ -188,11 +192,11 @@ pub(super) async fn offer(
     )
 )]
 pub(super) async fn answer(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     id: Result<Path<ProcessId>, PathRejection>,
-    call: ReaderCall,
+    call: HistoryReaderCall,
 ) -> Result<StatusCode, ApiError> {
-    api.relay
+    api.history_relay
         .answer(id_in(id)?, Bytes::copy_from_slice(call.body()));
     Ok(StatusCode::NO_CONTENT)
 }
@@ -218,10 +222,10 @@ pub(super) struct ReadQuery {
     )
 )]
 pub(super) async fn read(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     id: Result<Path<ProcessId>, PathRejection>,
     query: Result<Query<ReadQuery>, QueryRejection>,
-    call: Call,
+    call: ReceivedRequest,
 ) -> Result<Response, ApiError> {
     if !api.registry.trusts(&call.signed(&api)?.key) {
         return Err(RequestFault::ReadToken.into());
@@ -235,7 +239,7 @@ pub(super) async fn read(
     }
 
     let answer = api
-        .relay
+        .history_relay
         .ask(id_in(id)?, request)
         .await
         .ok_or(RequestFault::Busy)?;
@@ -256,7 +260,7 @@ pub(super) async fn read(
     )
 )]
 pub(super) async fn loss(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     call: OperatorCall,
 ) -> Result<Json<Notice>, ApiError> {
     let HistoryLoss { lost_blocks } = call.json()?;

@@ -33,7 +33,7 @@ impl OwnHosts {
     /// Returns whether a `Host` header names this registry.
     ///
     /// IP addresses and local names always pass: a foreign page can rebind only its own DNS name.
-    pub fn include(&self, host: &str) -> bool {
+    pub fn matches_host_header(&self, host: &str) -> bool {
         host_names::name_in(host)
             .is_some_and(|name| host_names::is_local(&name) || self.names.contains(&name))
     }
@@ -43,14 +43,14 @@ impl OwnHosts {
 ///
 /// # Errors
 /// When a browser sent the request to another name.
-pub(super) fn own_host(headers: &HeaderMap, hosts: &OwnHosts) -> Result<(), RequestFault> {
+pub(super) fn check_host(headers: &HeaderMap, hosts: &OwnHosts) -> Result<(), RequestFault> {
     let Some(host) = headers.get(header::HOST) else {
         // Every browser sends the header, so this client is not a browser.
         return Ok(());
     };
 
     let host = String::from_utf8_lossy(host.as_bytes());
-    if !host_names::is_of_browser(headers) || hosts.include(&host) {
+    if !host_names::is_from_browser(headers) || hosts.matches_host_header(&host) {
         return Ok(());
     }
     Err(RequestFault::ForeignHost {

@@ -10,7 +10,7 @@ mod tests;
 use std::{collections::VecDeque, convert::Infallible, sync::Arc, time::Duration};
 
 use axolotl_common::registry_api::{Event, EventKind, Problem, StatusResponse};
-use axolotl_service::http_server::Busy;
+use axolotl_service::http_server::BusyConnectionGuard;
 use axum::{
     body::{Body, Bytes},
     extract::State,
@@ -26,8 +26,8 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Api, KEEP_ALIVE,
-    call::Call,
+    ApiState, KEEP_ALIVE,
+    call::ReceivedRequest,
     error::{ApiError, RequestFault},
     events::last_event_id,
 };
@@ -51,15 +51,15 @@ const BATCH_DELAY: Duration = Duration::from_millis(100);
 
 /// The state that all readers of `GET /live` share.
 #[derive(Clone, Debug)]
-pub(crate) struct Live {
+pub(crate) struct LiveFeed {
     reader_permits: Arc<Semaphore>,
-    snapshot: Arc<Mutex<EncodedSnapshot>>,
+    snapshot: Arc<Mutex<LiveFeedSnapshot>>,
     changes: broadcast::Sender<Bytes>,
 }
 
 /// The recent events and the current status, which a new reader receives first.
 #[derive(Debug, Default)]
-struct EncodedSnapshot {
+struct LiveFeedSnapshot {
     /// The ID and the encoding of each event, oldest first.
     events: VecDeque<(u64, Bytes)>,
     leader_event_ids: VecDeque<u64>,
@@ -74,7 +74,7 @@ fn encode_message(kind: &str, value: &impl Serialize) -> Bytes {
     format!("event: {kind}\ndata: {json}\n\n").into()
 }
 
-impl EncodedSnapshot {
+impl LiveFeedSnapshot {
     fn last_event_id(&self) -> u64 {
         self.events.back().map_or(0, |(id, _)| *id)
     }
@@ -136,7 +136,7 @@ impl EncodedSnapshot {
     }
 }
 
-impl Live {
+impl LiveFeed {
     pub(super) fn new() -> Self {
         Self {
             reader_permits: Arc::new(Semaphore::new(MAX_READERS)),
@@ -175,7 +175,7 @@ impl Live {
         loop {
             tokio::select! {
                 biased;
-                () = registry.ending().cancelled() => return,
+                () = registry.shutdown_token().cancelled() => return,
                 _ = newest_event.changed() => sleep(BATCH_DELAY).await,
                 () = sleep(STATUS_INTERVAL) => {}
             }
@@ -202,7 +202,7 @@ struct LiveSubscription {
     changes: broadcast::Receiver<Bytes>,
     shutdown: CancellationToken,
     _permit: OwnedSemaphorePermit,
-    _busy: Option<Busy>,
+    _connection_busy_guard: Option<BusyConnectionGuard>,
 }
 
 impl LiveSubscription {
@@ -237,18 +237,21 @@ impl LiveSubscription {
         (status = 503, body = Problem, description = "too many streams"),
     )
 )]
-pub(super) async fn live(State(api): State<Api>, call: Call) -> Result<Response, ApiError> {
+pub(super) async fn live(
+    State(api): State<ApiState>,
+    call: ReceivedRequest,
+) -> Result<Response, ApiError> {
     call.may_read(&api)?;
     let last_seen_id = last_event_id(call.headers())?;
-    let permit = api.live.admit_reader()?;
+    let permit = api.live_feed.admit_reader()?;
 
-    let (initial_messages, changes) = api.live.subscribe(&api.registry, last_seen_id).await?;
+    let (initial_messages, changes) = api.live_feed.subscribe(&api.registry, last_seen_id).await?;
     let subscription = LiveSubscription {
         initial_messages,
         changes,
-        shutdown: api.registry.ending().clone(),
+        shutdown: api.registry.shutdown_token().clone(),
         _permit: permit,
-        _busy: call.streaming(),
+        _connection_busy_guard: call.mark_streaming(),
     };
     let chunks = stream::unfold(subscription, |mut subscription| async move {
         let chunk = subscription.next().await?;

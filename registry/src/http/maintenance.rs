@@ -5,7 +5,7 @@ use axolotl_common::registry_api::{
 };
 use axum::{Json, extract::State, http::StatusCode};
 
-use super::{Accepted, Api, call::OperatorCall};
+use super::{Accepted, ApiState, call::OperatorCall};
 
 /// Reserve a zone for maintenance, or renew its reservation
 ///
@@ -21,7 +21,7 @@ use super::{Accepted, Api, call::OperatorCall};
         (status = 422, body = Problem, description = "the zone's name or the duration is invalid"),
     )
 )]
-pub(super) async fn begin(State(api): State<Api>, call: OperatorCall) -> Accepted {
+pub(super) async fn begin(State(api): State<ApiState>, call: OperatorCall) -> Accepted {
     let request: BeginMaintenance = call.json()?;
     let answer = api
         .registry
@@ -43,7 +43,7 @@ pub(super) async fn begin(State(api): State<Api>, call: OperatorCall) -> Accepte
         (status = 422, body = Problem, description = "the zone's name is invalid"),
     )
 )]
-pub(super) async fn end(State(api): State<Api>, call: OperatorCall) -> Accepted {
+pub(super) async fn end(State(api): State<ApiState>, call: OperatorCall) -> Accepted {
     let request: EndMaintenance = call.json()?;
     let answer = api
         .registry

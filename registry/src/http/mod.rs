@@ -48,22 +48,22 @@ pub use backups::BackupConfig;
 pub use error::{ApiError, RequestFault};
 pub use gateway::GatewayAddress;
 pub use host::OwnHosts;
-pub use router::{document, operators_router, router};
+pub use router::{control_socket_router, document, router};
 
 use std::{sync::Arc, time::Duration};
 
 use axolotl_common::registry_api::AcceptedChangeResponse;
 use axolotl_service::http_server::{
-    ConnectionLimits, Connections, HttpServer, share_of_open_files,
+    ConnectionLimits, ConnectionTable, HttpServer, share_of_open_files,
 };
 use axum::{Json, http::StatusCode};
 use futures::future::BoxFuture;
 use tokio::sync::Semaphore;
 
 use crate::{runtime::Runtime, service::Registry};
-use admission::Admission;
-use backups::BackupAccess;
-use live::Live;
+use admission::RequestAdmission;
+use backups::BackupHandlerState;
+use live::LiveFeed;
 
 /// Most requests of any caller that are processed at once; more are answered with 503.
 pub const MAX_CONCURRENT_REQUESTS: usize = 128;
@@ -97,34 +97,34 @@ pub fn server() -> HttpServer {
     let total = share_of_open_files(2, MIN_CONNECTIONS..=MAX_CONNECTIONS);
     HttpServer {
         name: "registry",
-        connections: Connections::new(ConnectionLimits {
-            total,
-            anonymous: total - total / 4,
-            anonymous_per_address: total / 4,
+        connections: ConnectionTable::new(ConnectionLimits {
+            max_total: total,
+            max_anonymous: total - total / 4,
+            max_anonymous_per_address: total / 4,
         }),
-        head_timeout: HEAD_TIMEOUT,
+        request_head_timeout: HEAD_TIMEOUT,
         write_timeout: WRITE_TIMEOUT,
     }
 }
 
 /// State that all handlers share.
 #[derive(Clone)]
-pub struct Api {
+pub struct ApiState {
     pub(crate) registry: Registry,
-    pub(crate) admission: Admission,
-    pub(crate) event_streams: Arc<Semaphore>,
-    pub(crate) live: Live,
+    pub(crate) admission: RequestAdmission,
+    pub(crate) event_stream_permits: Arc<Semaphore>,
+    pub(crate) live_feed: LiveFeed,
     /// Stops a node on request.
     pub(crate) runtime: Arc<dyn Runtime>,
     /// Where the dashboard finds the gateway.
     pub(crate) gateway: GatewayAddress,
     /// Names at which browsers may open the registry.
-    pub(crate) hosts: OwnHosts,
-    backups: Arc<BackupAccess>,
-    relay: Arc<history::Relay>,
+    pub(crate) own_hosts: OwnHosts,
+    backups: Arc<BackupHandlerState>,
+    history_relay: Arc<history::HistoryRelay>,
 }
 
-impl Api {
+impl ApiState {
     /// Returns the API of a registry.
     pub fn new(
         registry: Registry,
@@ -135,19 +135,19 @@ impl Api {
     ) -> Self {
         Self {
             registry,
-            admission: Admission::new(),
-            event_streams: Arc::new(Semaphore::new(MAX_EVENT_STREAMS)),
-            live: Live::new(),
+            admission: RequestAdmission::new(),
+            event_stream_permits: Arc::new(Semaphore::new(MAX_EVENT_STREAMS)),
+            live_feed: LiveFeed::new(),
             runtime,
             gateway,
-            hosts,
-            backups: Arc::new(BackupAccess::new(backups)),
-            relay: Arc::default(),
+            own_hosts: hosts,
+            backups: Arc::new(BackupHandlerState::new(backups)),
+            history_relay: Arc::default(),
         }
     }
 
     /// Returns the task that feeds `/live`.
     pub fn publish_live(&self) -> BoxFuture<'static, ()> {
-        Box::pin(self.live.clone().publish(self.registry.clone()))
+        Box::pin(self.live_feed.clone().publish(self.registry.clone()))
     }
 }

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use utoipa::IntoParams;
 
 use super::{
-    Api,
+    ApiState,
     error::{ApiError, RequestFault},
     reader::ReadCall,
 };
@@ -40,7 +40,7 @@ pub(super) struct SamplesQuery {
     )
 )]
 pub(super) async fn samples(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     _reader: ReadCall,
     query: Result<Query<SamplesQuery>, QueryRejection>,
 ) -> Result<Json<TimeSeriesResponse>, ApiError> {
@@ -73,7 +73,7 @@ pub(super) async fn samples(
     )
 )]
 pub(super) async fn incidents(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     _reader: ReadCall,
 ) -> Result<Json<IncidentsResponse>, ApiError> {
     Ok(Json(

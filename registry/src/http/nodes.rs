@@ -12,8 +12,8 @@ use serde::Deserialize;
 use utoipa::IntoParams;
 
 use super::{
-    Api,
-    call::Call,
+    ApiState,
+    call::ReceivedRequest,
     error::{ApiError, RequestFault},
     reader::ReadCall,
 };
@@ -32,10 +32,10 @@ use super::{
     )
 )]
 pub(super) async fn register(
-    State(api): State<Api>,
-    call: Call,
+    State(api): State<ApiState>,
+    call: ReceivedRequest,
 ) -> Result<Json<RegisterResponse>, ApiError> {
-    call.mutating()?;
+    call.check_mutating()?;
     let signed = call.signed(&api)?;
     let token = call.token().cloned();
     let request = call.json()?;
@@ -56,10 +56,10 @@ pub(super) async fn register(
     )
 )]
 pub(super) async fn frontier(
-    State(api): State<Api>,
-    call: Call,
+    State(api): State<ApiState>,
+    call: ReceivedRequest,
 ) -> Result<Json<FrontierResponse>, ApiError> {
-    call.mutating()?;
+    call.check_mutating()?;
     let signed = call.signed_at_any_time()?;
     let request = call.json()?;
     Ok(Json(api.registry.frontier(signed, request).await?))
@@ -74,7 +74,7 @@ pub(super) async fn frontier(
     )
 )]
 pub(super) async fn discover(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     _reader: ReadCall,
 ) -> Result<Json<DiscoverResponse>, ApiError> {
     Ok(Json(
@@ -99,16 +99,16 @@ pub(super) async fn discover(
     )
 )]
 pub(super) async fn heartbeat(
-    State(api): State<Api>,
-    call: Call,
+    State(api): State<ApiState>,
+    call: ReceivedRequest,
 ) -> Result<Json<HealthResponse>, ApiError> {
-    call.mutating()?;
+    call.check_mutating()?;
     let signed = call.signed(&api)?;
     let heartbeat = call.json()?;
 
     let answer = api
         .registry
-        .of_node(&signed.key)
+        .for_node(&signed.key)
         .call(move |core, at| core.nodes().heartbeat(at, signed, heartbeat))
         .await?;
     Ok(Json(answer))
@@ -138,9 +138,9 @@ pub(super) struct HealthQuery {
     )
 )]
 pub(super) async fn health(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     query: Result<axum::extract::Query<HealthQuery>, axum::extract::rejection::QueryRejection>,
-    call: Call,
+    call: ReceivedRequest,
 ) -> Result<Json<HealthResponse>, ApiError> {
     let query = query.map_err(|rejection| RequestFault::BadQuery {
         detail: rejection.body_text(),

@@ -25,7 +25,7 @@ use serde::Deserialize;
 use utoipa::IntoParams;
 
 use super::{
-    Accepted, Api,
+    Accepted, ApiState,
     call::{OperatorCall, ReportCall},
     error::{ApiError, RequestFault},
 };
@@ -45,7 +45,7 @@ use crate::store::StoreCopy;
         (status = 422, body = Problem, description = "neither or both targets given, or out of range"),
     )
 )]
-pub(super) async fn scale(State(api): State<Api>, call: OperatorCall) -> Accepted {
+pub(super) async fn scale(State(api): State<ApiState>, call: OperatorCall) -> Accepted {
     let request: ScaleRequest = call.json()?;
     let invalid = |field, fault| ApiError::from(CallRefusal::Invalid { field, fault });
 
@@ -72,7 +72,7 @@ pub(super) async fn scale(State(api): State<Api>, call: OperatorCall) -> Accepte
 }
 
 /// Returns the node label or token ID in the path of a request.
-pub(super) fn in_path<T>(id: Result<Path<T>, PathRejection>) -> Result<T, RequestFault> {
+pub(super) fn path_parameter<T>(id: Result<Path<T>, PathRejection>) -> Result<T, RequestFault> {
     id.map(|Path(id)| id)
         .map_err(|rejection| RequestFault::BadLabel {
             detail: rejection.body_text(),
@@ -81,11 +81,11 @@ pub(super) fn in_path<T>(id: Result<Path<T>, PathRejection>) -> Result<T, Reques
 
 /// Drains or deletes a node on behalf of the operator.
 async fn request_departure(
-    api: Api,
+    api: ApiState,
     id: Result<Path<NodeId>, PathRejection>,
     kind: DepartureKind,
 ) -> Accepted {
-    let id = in_path(id)?;
+    let id = path_parameter(id)?;
     let answer = api
         .registry
         .call(move |core, at| core.admin().leave(at, &id, kind))
@@ -109,7 +109,7 @@ async fn request_departure(
     )
 )]
 pub(super) async fn drain(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     id: Result<Path<NodeId>, PathRejection>,
     call: ReportCall,
 ) -> Accepted {
@@ -119,10 +119,10 @@ pub(super) async fn drain(
 
     // The caller is a node that asks to drain itself.
     let signed = call.signed(&api)?;
-    let id = in_path(id)?;
+    let id = path_parameter(id)?;
     let answer = api
         .registry
-        .of_node(&signed.key)
+        .for_node(&signed.key)
         .call(move |core, at| core.nodes().leave(at, signed, &id))
         .await?;
     Ok((StatusCode::ACCEPTED, Json(answer)))
@@ -142,7 +142,7 @@ pub(super) async fn drain(
     )
 )]
 pub(super) async fn delete(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     id: Result<Path<NodeId>, PathRejection>,
     _call: OperatorCall,
 ) -> Accepted {
@@ -161,11 +161,11 @@ pub(super) async fn delete(
     )
 )]
 pub(super) async fn start(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     id: Result<Path<NodeId>, PathRejection>,
     _call: OperatorCall,
 ) -> Accepted {
-    let label = in_path(id)?;
+    let label = path_parameter(id)?;
     let answer = api
         .registry
         .call(move |core, at| core.admin().start_node(at, &label))
@@ -187,11 +187,11 @@ pub(super) async fn start(
     )
 )]
 pub(super) async fn kill(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     id: Result<Path<NodeId>, PathRejection>,
     _call: OperatorCall,
 ) -> Accepted {
-    let (answer, instance) = api.registry.kill(in_path(id)?).await?;
+    let (answer, instance) = api.registry.kill(path_parameter(id)?).await?;
     api.runtime.kill(&instance).await.map_err(|error| {
         tracing::error!(node = %instance.node, %error, "a node could not be killed on request");
         RequestFault::Failed
@@ -201,11 +201,11 @@ pub(super) async fn kill(
 
 /// Grants or revokes a node's right to become a validator.
 async fn set_seat_approval(
-    api: Api,
+    api: ApiState,
     id: Result<Path<NodeId>, PathRejection>,
     approval: SeatApproval,
 ) -> Result<Json<AcceptedChangeResponse>, ApiError> {
-    let id = in_path(id)?;
+    let id = path_parameter(id)?;
     let answer = api
         .registry
         .call(move |core, at| core.admin().set_standing(at, &id, approval))
@@ -226,7 +226,7 @@ async fn set_seat_approval(
     )
 )]
 pub(super) async fn approve(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     id: Result<Path<NodeId>, PathRejection>,
     _call: OperatorCall,
 ) -> Result<Json<AcceptedChangeResponse>, ApiError> {
@@ -247,7 +247,7 @@ pub(super) async fn approve(
     )
 )]
 pub(super) async fn revoke(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     id: Result<Path<NodeId>, PathRejection>,
     _call: OperatorCall,
 ) -> Result<Json<AcceptedChangeResponse>, ApiError> {
@@ -278,12 +278,12 @@ pub(super) struct PruneQuery {
     )
 )]
 pub(super) async fn prune(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     id: Result<Path<NodeId>, PathRejection>,
     query: Result<Query<PruneQuery>, QueryRejection>,
     _call: OperatorCall,
 ) -> Accepted {
-    let id = in_path(id)?;
+    let id = path_parameter(id)?;
     let query = query.map_err(|rejection| RequestFault::BadQuery {
         detail: rejection.body_text(),
     })?;
@@ -304,7 +304,7 @@ pub(super) async fn prune(
     )
 )]
 pub(super) async fn tokens(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     _call: OperatorCall,
 ) -> Result<Json<TokensResponse>, ApiError> {
     Ok(Json(
@@ -327,7 +327,7 @@ pub(super) async fn tokens(
     )
 )]
 pub(super) async fn issue_token(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     call: OperatorCall,
 ) -> Result<Json<TokenIssued>, ApiError> {
     let request: TokenRequest = call.json()?;
@@ -346,7 +346,7 @@ pub(super) async fn issue_token(
     )
 )]
 pub(super) async fn rotate_token(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     _call: OperatorCall,
 ) -> Result<Json<TokenIssued>, ApiError> {
     Ok(Json(api.registry.rotate_join_token().await?))
@@ -365,11 +365,11 @@ pub(super) async fn rotate_token(
     )
 )]
 pub(super) async fn revoke_token(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     id: Result<Path<TokenId>, PathRejection>,
     _call: OperatorCall,
 ) -> Result<StatusCode, ApiError> {
-    let id = in_path(id)?;
+    let id = path_parameter(id)?;
     api.registry
         .call(move |core, at| core.admin().revoke_token(at, &id))
         .await?;
@@ -391,7 +391,7 @@ pub(super) async fn revoke_token(
     )
 )]
 pub(super) async fn recover(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     call: OperatorCall,
 ) -> Result<(StatusCode, Json<Notice>), ApiError> {
     let request: RecoverRequest = call.json()?;
@@ -410,7 +410,7 @@ pub(super) async fn recover(
     )
 )]
 pub(super) async fn backup(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     _call: OperatorCall,
 ) -> Result<Json<StoreCopy>, ApiError> {
     Ok(Json(api.registry.copied_store().await?))
@@ -427,7 +427,7 @@ pub(super) async fn backup(
     )
 )]
 pub(super) async fn shutdown(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     _call: OperatorCall,
 ) -> Result<(StatusCode, Json<Notice>), ApiError> {
     let answer = api

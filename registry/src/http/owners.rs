@@ -6,8 +6,8 @@ use axolotl_common::registry_api::{
 use axum::{Json, extract::State, http::StatusCode};
 
 use super::{
-    Accepted, Api,
-    call::{Call, OperatorCall},
+    Accepted, ApiState,
+    call::{OperatorCall, ReceivedRequest},
     error::ApiError,
 };
 
@@ -23,7 +23,7 @@ use super::{
         (status = 422, body = Problem, description = "invalid value, or a number of seats outside MIN_NODES to MAX_NODES"),
     )
 )]
-pub(super) async fn propose(State(api): State<Api>, call: OperatorCall) -> Accepted {
+pub(super) async fn propose(State(api): State<ApiState>, call: OperatorCall) -> Accepted {
     let change = call.json()?;
     let answer = api
         .registry
@@ -43,8 +43,11 @@ pub(super) async fn propose(State(api): State<Api>, call: OperatorCall) -> Accep
         (status = 422, body = Problem, description = "invalid value"),
     )
 )]
-pub(super) async fn endorse(State(api): State<Api>, call: Call) -> Result<Json<Notice>, ApiError> {
-    call.mutating()?;
+pub(super) async fn endorse(
+    State(api): State<ApiState>,
+    call: ReceivedRequest,
+) -> Result<Json<Notice>, ApiError> {
+    call.check_mutating()?;
     let request = call.json()?;
 
     let notice = api

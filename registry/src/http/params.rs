@@ -6,7 +6,7 @@ use axolotl_common::{
 };
 use axum::{Json, extract::State, http::StatusCode};
 
-use super::{Accepted, Api, call::OperatorCall};
+use super::{Accepted, ApiState, call::OperatorCall};
 
 /// Change parameters of the chain
 ///
@@ -21,7 +21,7 @@ use super::{Accepted, Api, call::OperatorCall};
              too soon, or another change is in progress"),
     )
 )]
-pub(super) async fn set_params(State(api): State<Api>, call: OperatorCall) -> Accepted {
+pub(super) async fn set_params(State(api): State<ApiState>, call: OperatorCall) -> Accepted {
     let request = call.json()?;
     let answer = api
         .registry
@@ -39,7 +39,7 @@ pub(super) async fn set_params(State(api): State<Api>, call: OperatorCall) -> Ac
         (status = 409, body = Problem, description = "no parameter change is pending, or a validator set change is in progress"),
     )
 )]
-pub(super) async fn cancel_params(State(api): State<Api>, _call: OperatorCall) -> Accepted {
+pub(super) async fn cancel_params(State(api): State<ApiState>, _call: OperatorCall) -> Accepted {
     let answer = api
         .registry
         .call(|core, at| core.governance().cancel_params(at))

@@ -4,7 +4,7 @@ use axolotl_common::registry_api::Problem;
 use axum::{extract::State, http::header, response::IntoResponse};
 
 use super::{
-    Api,
+    ApiState,
     error::{ApiError, RequestFault},
     reader::ReadCall,
 };
@@ -31,10 +31,10 @@ pub(super) async fn healthz() -> &'static str {
         (status = 503, body = Problem, description = "why the registry is not ready"),
     )
 )]
-pub(super) async fn readyz(State(api): State<Api>) -> Result<&'static str, ApiError> {
+pub(super) async fn readyz(State(api): State<ApiState>) -> Result<&'static str, ApiError> {
     // This probe takes no request permit. Otherwise readers that use up all permits would make the
     // probe fail, and the registry would be taken out of service.
-    let obstacles = api.registry.unready().await?;
+    let obstacles = api.registry.readiness_obstacles().await?;
     if obstacles.is_empty() {
         Ok("ok\n")
     } else {
@@ -51,7 +51,7 @@ pub(super) async fn readyz(State(api): State<Api>) -> Result<&'static str, ApiEr
     )
 )]
 pub(super) async fn metrics(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     _reader: ReadCall,
 ) -> Result<impl IntoResponse, ApiError> {
     let status = api.registry.status().await?;

@@ -10,7 +10,7 @@ use axolotl_common::{PublicKey, signed_request::HEADER_KEY};
 use axum::{extract::FromRequestParts, http::request::Parts};
 
 use super::{
-    Api,
+    ApiState,
     actor::{check_scope, socket_peer},
     admission::RequestPermit,
     call::verify,
@@ -27,9 +27,9 @@ pub(super) struct ReadCall {
 /// The node key that signed a read request, and the standing (level of trust) that the request
 /// needs. The middleware uses both to end a streamed response when the key loses that standing.
 #[derive(Clone, Debug, Default)]
-pub(super) struct ReadingKey(Arc<OnceLock<(PublicKey, KeyStanding)>>);
+pub(super) struct ReaderKeySlot(Arc<OnceLock<(PublicKey, KeyStanding)>>);
 
-impl ReadingKey {
+impl ReaderKeySlot {
     pub(super) fn get(&self) -> Option<(PublicKey, KeyStanding)> {
         self.0.get().copied()
     }
@@ -39,18 +39,18 @@ impl ReadingKey {
 ///
 /// # Errors
 /// When the call has no credential, or one that is limited to other routes.
-pub(super) fn may_read(parts: &Parts, api: &Api) -> Result<(), ApiError> {
+pub(super) fn authorise_read(parts: &Parts, api: &ApiState) -> Result<(), ApiError> {
     let registry = &api.registry;
     let headers = &parts.headers;
 
     let passes_read_token_check = registry
         .read_token()
-        .is_none_or(|token| token.is_shown(headers));
+        .is_none_or(|token| token.accepts_request(headers));
     if passes_read_token_check || socket_peer(&parts.extensions).is_some() {
         return Ok(());
     }
 
-    if let Some(holder) = registry.admin_token().holder_shown(headers) {
+    if let Some(holder) = registry.admin_token().holder_of_request(headers) {
         return Ok(check_scope(holder.scope, parts)?);
     }
     if headers.contains_key(HEADER_KEY) {
@@ -63,7 +63,7 @@ pub(super) fn may_read(parts: &Parts, api: &Api) -> Result<(), ApiError> {
 ///
 /// Replays are not detected. A read changes nothing, so replaying it while its signature is still
 /// valid does no harm.
-fn node_may_read(parts: &Parts, api: &Api) -> Result<(), ApiError> {
+fn node_may_read(parts: &Parts, api: &ApiState) -> Result<(), ApiError> {
     let key = verify(parts, b"", api)?.key;
     let standing = api
         .registry
@@ -79,18 +79,18 @@ fn node_may_read(parts: &Parts, api: &Api) -> Result<(), ApiError> {
         return Err(RequestFault::NodeUnapproved.into());
     }
 
-    if let Some(reading_key) = parts.extensions.get::<ReadingKey>() {
+    if let Some(reading_key) = parts.extensions.get::<ReaderKeySlot>() {
         // A request has only one signer, so a value that is already set names the same key.
         let _ = reading_key.0.set((key, required_standing));
     }
     Ok(())
 }
 
-impl FromRequestParts<Api> for ReadCall {
+impl FromRequestParts<ApiState> for ReadCall {
     type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<Self, ApiError> {
-        may_read(parts, api)?;
+    async fn from_request_parts(parts: &mut Parts, api: &ApiState) -> Result<Self, ApiError> {
+        authorise_read(parts, api)?;
         Ok(Self {
             _permit: RequestPermit::from_request_parts(parts, api).await?,
         })

@@ -15,7 +15,7 @@ use utoipa::openapi::OpenApi;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
 use super::{
-    Api,
+    ApiState,
     actor::socket_peer,
     admission::RequestPermit,
     around::around,
@@ -28,7 +28,7 @@ use super::{
 };
 
 /// Returns the routes that appear in the OpenAPI document.
-fn documented_routes() -> OpenApiRouter<Api> {
+fn documented_routes() -> OpenApiRouter<ApiState> {
     OpenApiRouter::with_openapi(crate::openapi::head())
         .routes(routes!(nodes::register))
         .routes(routes!(nodes::frontier))
@@ -105,7 +105,7 @@ pub fn document() -> OpenApi {
 }
 
 /// Returns the router of the service.
-pub fn router(api: Api) -> Router {
+pub fn router(api: ApiState) -> Router {
     let (router, document) = documented_routes().split_for_parts();
 
     // Serialise the document only once, because anybody may request it at any rate.
@@ -130,7 +130,7 @@ pub fn router(api: Api) -> Router {
 
 /// Wraps a [`router`] for the control socket. Every caller on that socket counts as an operator, so
 /// the wrapper adds the admin token to each request.
-pub fn operators_router(admin_token: &TokenFile, router: Router) -> Router {
+pub fn control_socket_router(admin_token: &TokenFile, router: Router) -> Router {
     let tokens = admin_token.clone();
     router.layer(middleware::map_request(move |mut request: Request| {
         if let Some(token) = tokens.outgoing() {

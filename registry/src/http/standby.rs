@@ -57,7 +57,7 @@ const FORWARD_TIMEOUT: Duration = REQUEST_TIMEOUT.saturating_add(Duration::from_
 
 /// The state that the routes of a standby share.
 #[derive(Clone)]
-pub struct Forwarder {
+pub struct StandbyForwarder {
     /// Calls the active replica.
     pub http: reqwest::Client,
     /// Which replica is active.
@@ -70,12 +70,12 @@ pub struct Forwarder {
     pub admin_token: TokenFile,
     /// The token that readers of the metrics must present, if one is configured.
     pub read_token: Option<TokenFile>,
-    /// See [`crate::replica::secret`].
-    pub secret: BearerToken,
+    /// See [`crate::replica::replica_secret`].
+    pub replica_secret: BearerToken,
 }
 
 /// Returns the routes of a standby.
-pub fn router(forwarder: Forwarder) -> Router {
+pub fn router(forwarder: StandbyForwarder) -> Router {
     Router::new()
         .route("/livez", get(probes::livez))
         .route("/healthz", get(probes::healthz))
@@ -102,18 +102,18 @@ fn active_replica_url(
     Err(RequestFault::NoActiveRegistry { cause })
 }
 
-async fn readyz(State(forwarder): State<Forwarder>) -> Result<&'static str, ApiError> {
+async fn readyz(State(forwarder): State<StandbyForwarder>) -> Result<&'static str, ApiError> {
     active_replica_url(&forwarder.leadership.borrow(), &forwarder.halt)?;
     Ok("ok\n")
 }
 
 async fn metrics(
-    State(forwarder): State<Forwarder>,
+    State(forwarder): State<StandbyForwarder>,
     headers: HeaderMap,
 ) -> Result<impl IntoResponse, ApiError> {
     let read_token = forwarder.read_token.as_ref();
-    let may_read = read_token.is_none_or(|token| token.is_shown(&headers))
-        || forwarder.admin_token.is_shown(&headers);
+    let may_read = read_token.is_none_or(|token| token.accepts_request(&headers))
+        || forwarder.admin_token.accepts_request(&headers);
     if !may_read {
         return Err(RequestFault::ReadToken.into());
     }
@@ -132,7 +132,7 @@ fn without_hop_by_hop(mut headers: HeaderMap) -> HeaderMap {
 
 /// Forwards a request to the active replica, and streams the response back.
 async fn forward(
-    State(forwarder): State<Forwarder>,
+    State(forwarder): State<StandbyForwarder>,
     Extension(body_budget): Extension<BodyBudget>,
     request: Request,
 ) -> Result<Response, ApiError> {
@@ -171,7 +171,7 @@ async fn forward(
     if let Some(caller) = parts.extensions.get::<OnControlSocket>()
         && (url.scheme() == "https" || is_loopback(url.as_str()))
     {
-        headers.insert(ON_SOCKET, forwarder.secret.header());
+        headers.insert(ON_SOCKET, forwarder.replica_secret.header());
         headers.extend(caller.uid.map(|uid| (SOCKET_UID, HeaderValue::from(uid))));
     }
 

@@ -10,7 +10,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 
-use super::{Api, error::ApiError, reader::ReadCall, unchanged};
+use super::{ApiState, error::ApiError, reader::ReadCall, unchanged};
 
 /// Status of the network
 ///
@@ -25,7 +25,7 @@ use super::{Api, error::ApiError, reader::ReadCall, unchanged};
     )
 )]
 pub(super) async fn status(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     _reader: ReadCall,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
@@ -66,7 +66,7 @@ pub(super) async fn status(
     )
 )]
 pub(super) async fn membership(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     _reader: ReadCall,
 ) -> Result<Json<MembershipResponse>, ApiError> {
     Ok(Json(api.registry.membership().await?))

@@ -6,7 +6,7 @@ use axum::{Json, extract::State};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::{Api, error::ApiError, reader::ReadCall};
+use super::{ApiState, error::ApiError, reader::ReadCall};
 
 /// One node, in the form that `http_sd_configs` reads.
 #[derive(Debug, PartialEq, Eq, Serialize, ToSchema)]
@@ -53,7 +53,7 @@ fn scrape_target(node: &NodeStatus) -> Option<ScrapeTarget> {
     )
 )]
 pub(super) async fn targets(
-    State(api): State<Api>,
+    State(api): State<ApiState>,
     _reader: ReadCall,
 ) -> Result<Json<Vec<ScrapeTarget>>, ApiError> {
     let status = api.registry.status().await?;

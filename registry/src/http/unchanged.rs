@@ -35,7 +35,7 @@ static STREAM_PERMITS: Semaphore = Semaphore::const_new(MAX_STREAMS);
 struct NodeListWatch {
     registry: Registry,
     /// The list that the client has.
-    node_list: NodeList,
+    client_node_list: NodeList,
     last_compared_revision: u64,
     line_count: u32,
     _permit: SemaphorePermit<'static>,
@@ -52,7 +52,7 @@ impl NodeListWatch {
         let is_check_due = self.line_count.is_multiple_of(LINES_PER_CHECK);
         if may_have_changed || is_check_due {
             self.last_compared_revision = revision;
-            if NodeList::from(self.registry.status().await.ok()?) != self.node_list {
+            if NodeList::from(self.registry.status().await.ok()?) != self.client_node_list {
                 return None;
             }
         }
@@ -75,7 +75,7 @@ pub(super) fn stream(
 
     let watch = NodeListWatch {
         registry: registry.clone(),
-        node_list: list,
+        client_node_list: list,
         last_compared_revision: revision,
         line_count: 0,
         _permit: STREAM_PERMITS.try_acquire().ok()?,
@@ -87,7 +87,7 @@ pub(super) fn stream(
     });
     let lines = stream::iter([()])
         .chain(later_lines)
-        .take_until(registry.ending().clone().cancelled_owned());
+        .take_until(registry.shutdown_token().clone().cancelled_owned());
 
     let response_headers = [
         (header::CONTENT_TYPE, CONTENT_TYPE),

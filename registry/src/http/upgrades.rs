@@ -1,10 +1,10 @@
 //! Operator endpoints that start, pause, resume and abort a rolling upgrade.
 
 use axolotl_common::registry_api::{AcceptedChangeResponse, Problem, UpgradeRequest};
-use axolotl_registry_core::features::upgrades::types::UpgradeChange;
+use axolotl_registry_core::features::upgrades::types::UpgradeDecision;
 use axum::{Json, extract::State, http::StatusCode};
 
-use super::{Accepted, Api, call::OperatorCall, error::RequestFault};
+use super::{Accepted, ApiState, call::OperatorCall, error::RequestFault};
 
 /// Start a rolling upgrade
 ///
@@ -19,7 +19,7 @@ use super::{Accepted, Api, call::OperatorCall, error::RequestFault};
         (status = 409, body = Problem, description = "no node can be started with this release, the chain would halt, or another upgrade is in progress"),
     )
 )]
-pub(super) async fn upgrade(State(api): State<Api>, call: OperatorCall) -> Accepted {
+pub(super) async fn upgrade(State(api): State<ApiState>, call: OperatorCall) -> Accepted {
     let request: UpgradeRequest = call.json()?;
     let release = api
         .runtime
@@ -36,7 +36,7 @@ pub(super) async fn upgrade(State(api): State<Api>, call: OperatorCall) -> Accep
     Ok((StatusCode::ACCEPTED, Json(answer)))
 }
 
-async fn change_upgrade(api: Api, change: UpgradeChange) -> Accepted {
+async fn change_upgrade(api: ApiState, change: UpgradeDecision) -> Accepted {
     let answer = api
         .registry
         .call(move |core, at| core.admin().change_upgrade(at, change))
@@ -53,8 +53,8 @@ async fn change_upgrade(api: Api, change: UpgradeChange) -> Accepted {
         (status = 409, body = Problem, description = "no upgrade is in progress"),
     )
 )]
-pub(super) async fn pause(State(api): State<Api>, _call: OperatorCall) -> Accepted {
-    change_upgrade(api, UpgradeChange::Pause).await
+pub(super) async fn pause(State(api): State<ApiState>, _call: OperatorCall) -> Accepted {
+    change_upgrade(api, UpgradeDecision::Pause).await
 }
 
 /// Resume a paused upgrade
@@ -66,8 +66,8 @@ pub(super) async fn pause(State(api): State<Api>, _call: OperatorCall) -> Accept
         (status = 409, body = Problem, description = "no upgrade is paused"),
     )
 )]
-pub(super) async fn resume(State(api): State<Api>, _call: OperatorCall) -> Accepted {
-    change_upgrade(api, UpgradeChange::Resume).await
+pub(super) async fn resume(State(api): State<ApiState>, _call: OperatorCall) -> Accepted {
+    change_upgrade(api, UpgradeDecision::Resume).await
 }
 
 /// Abort the upgrade, and roll upgraded nodes back one at a time
@@ -79,6 +79,6 @@ pub(super) async fn resume(State(api): State<Api>, _call: OperatorCall) -> Accep
         (status = 409, body = Problem, description = "there is nothing to abort, or a node's data cannot be rolled back"),
     )
 )]
-pub(super) async fn abort(State(api): State<Api>, _call: OperatorCall) -> Accepted {
-    change_upgrade(api, UpgradeChange::Abort).await
+pub(super) async fn abort(State(api): State<ApiState>, _call: OperatorCall) -> Accepted {
+    change_upgrade(api, UpgradeDecision::Abort).await
 }

@@ -12,7 +12,7 @@ use tokio::{
 
 use super::Leadership;
 use crate::{
-    alerts::{AlertSettings, book::AlertBook, sender::Sender},
+    alerts::{AlertSettings, book::AlertBook, sender::AlertSender},
     metrics::Metrics,
 };
 
@@ -24,8 +24,8 @@ pub async fn run(
     leadership: watch::Receiver<Leadership>,
     halt: watch::Receiver<Option<ChainHalt>>,
 ) {
-    let mut book = AlertBook::new(settings.least).divided_by(settings.timer_divisor);
-    let sender = match Sender::new(settings) {
+    let mut book = AlertBook::new(settings.min_severity).with_timer_divisor(settings.timer_divisor);
+    let sender = match AlertSender::new(settings) {
         Ok(sender) => sender,
         Err(error) => {
             tracing::error!(%error, "no alerts are sent: the HTTP client cannot be made");
@@ -45,7 +45,7 @@ pub async fn run(
             };
             let halt_fault = halt.borrow().clone().map(ChainFault::Halted);
 
-            let alerts = book.follow(
+            let alerts = book.compare_conditions(
                 started.elapsed(),
                 halt_fault.iter().chain(&store_fault).map(raise),
             );

@@ -12,7 +12,7 @@ use axolotl_registry_core::kernel::failover::{Revision, StorePosition};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    etcd::{Compare, Etcd, EtcdError, KeyValue, LeaseId, Op, Transaction},
+    etcd::{Etcd, EtcdCondition, EtcdError, EtcdOperation, EtcdTransaction, KeyValue, LeaseId},
     store::{
         StoreError,
         shared::{HEAD, Head},
@@ -43,20 +43,20 @@ pub struct Announcement {
 
 /// A replica whose lease is alive.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Member {
+pub struct LiveReplica {
     /// The lease that holds its key.
     pub lease: LeaseId,
     /// The etcd revision at which the replica's key was created.
-    pub since: Revision,
+    pub created_at_revision: Revision,
     /// What it published.
     pub announcement: Announcement,
 }
 
-impl From<&KeyValue> for Member {
+impl From<&KeyValue> for LiveReplica {
     fn from(entry: &KeyValue) -> Self {
         Self {
             lease: entry.lease,
-            since: entry.created,
+            created_at_revision: entry.create_revision,
             announcement: serde_json::from_slice(&entry.value).unwrap_or_default(),
         }
     }
@@ -64,28 +64,32 @@ impl From<&KeyValue> for Member {
 
 /// The store's head and the replicas, at one revision.
 #[derive(Debug)]
-pub struct Roster {
+pub struct ReplicaRoster {
     /// The head of the store.
-    pub head: Head,
+    pub store_head: Head,
     /// The position of the store.
     pub position: StorePosition,
     /// The active replica.
-    pub leader: Option<Member>,
+    pub leader: Option<LiveReplica>,
     /// All replicas.
-    pub replicas: Vec<Member>,
+    pub replicas: Vec<LiveReplica>,
 }
 
-impl Roster {
+impl ReplicaRoster {
     /// Reads the roster with one transaction.
     pub async fn read(etcd: &Etcd) -> Result<Self, StoreError> {
-        let reads = [Op::get(HEAD), Op::get(LEADER), Op::list(REPLICAS)];
+        let reads = [
+            EtcdOperation::get(HEAD),
+            EtcdOperation::get(LEADER),
+            EtcdOperation::list(REPLICAS),
+        ];
         let (cluster, [head, leader, replicas]) = etcd.read(reads).await?;
         let (head, last_write) = Head::read(&head)?;
         Ok(Self {
-            head,
+            store_head: head,
             position: head.position(cluster, last_write),
-            leader: leader.first().map(Member::from),
-            replicas: replicas.iter().map(Member::from).collect(),
+            leader: leader.first().map(LiveReplica::from),
+            replicas: replicas.iter().map(LiveReplica::from).collect(),
         })
     }
 }
@@ -95,7 +99,7 @@ impl Roster {
 pub struct Candidacy {
     etcd: Etcd,
     lease: LeaseId,
-    announcement: Vec<u8>,
+    encoded_announcement: Vec<u8>,
 }
 
 impl Candidacy {
@@ -104,21 +108,21 @@ impl Candidacy {
         let candidacy = Self {
             etcd: etcd.clone(),
             lease: etcd.grant(LEASE_TTL).await?,
-            announcement: serde_json::to_vec(own).expect("strings are always JSON"),
+            encoded_announcement: serde_json::to_vec(own).expect("strings are always JSON"),
         };
 
-        let transaction = Transaction {
+        let transaction = EtcdTransaction {
             success: vec![candidacy.put_announcement(format!("{REPLICAS}{:x}", candidacy.lease))],
-            ..Transaction::default()
+            ..EtcdTransaction::default()
         };
         etcd.transact(&transaction).await?;
         Ok(candidacy)
     }
 
-    fn put_announcement(&self, key: String) -> Op {
-        Op::Put {
+    fn put_announcement(&self, key: String) -> EtcdOperation {
+        EtcdOperation::Put {
             key,
-            value: self.announcement.clone(),
+            value: self.encoded_announcement.clone(),
             lease: self.lease,
         }
     }
@@ -136,17 +140,25 @@ impl Candidacy {
     /// Takes the leader key if it is free. If this candidacy holds the key, returns the revision at
     /// which its term as the active replica began.
     pub async fn campaign(&self) -> Result<Option<Revision>, EtcdError> {
-        let transaction = Transaction {
-            compare: vec![Compare::CreatedAt(LEADER, 0)],
-            success: vec![self.put_announcement(LEADER.to_owned()), Op::get(LEADER)],
-            failure: vec![Op::get(LEADER)],
+        let transaction = EtcdTransaction {
+            compare: vec![EtcdCondition::CreatedAt(LEADER, 0)],
+            success: vec![
+                self.put_announcement(LEADER.to_owned()),
+                EtcdOperation::get(LEADER),
+            ],
+            failure: vec![EtcdOperation::get(LEADER)],
         };
-        let leader_entries = self.etcd.transact(&transaction).await?.found.concat();
+        let leader_entries = self
+            .etcd
+            .transact(&transaction)
+            .await?
+            .read_results
+            .concat();
 
         let own_entry = leader_entries
             .iter()
             .find(|entry| entry.lease == self.lease);
-        Ok(own_entry.map(|entry| entry.created))
+        Ok(own_entry.map(|entry| entry.create_revision))
     }
 
     /// Revokes the lease, which also frees the leader key if this candidacy holds it.

@@ -104,26 +104,26 @@ impl KnownNodes {
 }
 
 /// The task by which a replica detects a halt of the chain while etcd is unavailable.
-pub struct Lookout {
+pub struct HaltLookout {
     /// Calls replicas and nodes.
     pub http: reqwest::Client,
     /// The URL of this replica.
-    pub own: Url,
+    pub own_url: Url,
     /// The read token, if there is one.
-    pub token: Option<TokenFile>,
+    pub read_token: Option<TokenFile>,
     /// The file that caches the list of nodes, for a replica that restarts alone after a power cut.
-    pub cache: PathBuf,
+    pub node_cache_file: PathBuf,
     /// Which replica is active.
     pub leadership: watch::Receiver<Leadership>,
     /// A halt that was found without an active replica, until blocks resume.
     pub halt: watch::Sender<Option<ChainHalt>>,
 }
 
-impl Lookout {
+impl HaltLookout {
     /// Runs until the future is dropped. Keeps the list of nodes current while a replica is active,
     /// and polls those nodes while etcd is unavailable.
     pub async fn run(self) {
-        let cached = fs::read(&self.cache).await.unwrap_or_default();
+        let cached = fs::read(&self.node_cache_file).await.unwrap_or_default();
         let mut known_nodes: KnownNodes = serde_json::from_slice(&cached).unwrap_or_default();
         let mut next_refresh_at = Instant::now();
 
@@ -132,7 +132,7 @@ impl Lookout {
 
             let leadership = self.leadership.borrow().clone();
             let active_url = match leadership {
-                Leadership::Own => self.own.clone(),
+                Leadership::Own => self.own_url.clone(),
                 Leadership::Other(url, _) => url,
                 Leadership::Vacant => continue,
                 Leadership::Unknown(_) => {
@@ -158,8 +158,8 @@ impl Lookout {
                     known_nodes = listed_nodes;
                     let json = serde_json::to_vec(&known_nodes)
                         .expect("strings and numbers are always JSON");
-                    if let Err(error) = fs::write(&self.cache, json).await {
-                        tracing::warn!(%error, "cannot write {}", self.cache.display());
+                    if let Err(error) = fs::write(&self.node_cache_file, json).await {
+                        tracing::warn!(%error, "cannot write {}", self.node_cache_file.display());
                     }
                 }
             }
@@ -181,7 +181,7 @@ impl Lookout {
             .send_modify(|halt| match reporter.chain_halt.clone() {
                 Some(reported_halt) => {
                     *halt = Some(ChainHalt {
-                        advice: Some(Notice::from(&known_nodes.remedy(&reporter, &self.own))),
+                        advice: Some(Notice::from(&known_nodes.remedy(&reporter, &self.own_url))),
                         ..*reported_halt
                     });
                 }
@@ -196,7 +196,7 @@ impl Lookout {
         let url = Url::parse(&node.url).ok()?;
 
         // Nodes serve their status without TLS, so send the token only to nodes on this machine.
-        let is_local = url.host() == self.own.host() || is_loopback(&node.url);
+        let is_local = url.host() == self.own_url.host() || is_loopback(&node.url);
         let status: NodeSelfStatus = self.fetch_status(&url, is_local).await?;
         (status.peer_id == node.peer_id).then_some(status)
     }
@@ -207,7 +207,7 @@ impl Lookout {
             .get(server.join("status").ok()?)
             .timeout(CALL_TIMEOUT);
         if let Some(token) = self
-            .token
+            .read_token
             .as_ref()
             .filter(|_| with_token)
             .and_then(TokenFile::outgoing)

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::AtomicU64;
 
-use axolotl_metrics::Catalog;
+use axolotl_metrics::MetricCatalog;
 use prometheus_client::{encoding::text, metrics::gauge::Gauge, registry::Registry};
 
 use super::Leadership;
@@ -10,37 +10,37 @@ use super::Leadership;
 /// The gauges of a replica's role and of its access to etcd. Clones share the values.
 #[derive(Clone, Debug, Default)]
 pub struct ReplicaMetrics {
-    active: Gauge<u64, AtomicU64>,
-    store_available: Gauge<u64, AtomicU64>,
+    is_active: Gauge<u64, AtomicU64>,
+    is_store_available: Gauge<u64, AtomicU64>,
 }
 
 impl ReplicaMetrics {
-    pub(crate) fn declare(&self, catalog: &mut Catalog<'_>) {
+    pub(crate) fn declare(&self, catalog: &mut MetricCatalog<'_>) {
         catalog.gauge(
             "axolotl_registry_replica_active",
             &[],
             "1 on the active replica, 0 on a standby; absent without STORE_URL",
-            self.active.clone(),
+            self.is_active.clone(),
         );
         catalog.gauge(
             "axolotl_registry_store_available",
             &[],
             "1 while this replica reaches a quorum of etcd; absent without STORE_URL",
-            self.store_available.clone(),
+            self.is_store_available.clone(),
         );
     }
 
     /// Updates the gauges after a change of leadership.
     pub fn set(&self, leadership: &Leadership) {
-        self.active.set((*leadership == Leadership::Own).into());
+        self.is_active.set((*leadership == Leadership::Own).into());
         let is_available = !matches!(leadership, Leadership::Unknown(_));
-        self.store_available.set(is_available.into());
+        self.is_store_available.set(is_available.into());
     }
 
     /// Returns these metrics alone, in Prometheus' text format.
     pub fn text(&self, is_halted: bool) -> String {
         let mut registry = Registry::default();
-        let mut catalog = Catalog::new(&mut registry);
+        let mut catalog = MetricCatalog::new(&mut registry);
         self.declare(&mut catalog);
 
         let halted = Gauge::default();
@@ -53,7 +53,7 @@ impl ReplicaMetrics {
     }
 }
 
-pub(crate) fn declare_halted(catalog: &mut Catalog<'_>, halted: Gauge<u64, AtomicU64>) {
+pub(crate) fn declare_halted(catalog: &mut MetricCatalog<'_>, halted: Gauge<u64, AtomicU64>) {
     catalog.gauge(
         "axolotl_registry_halted",
         &[],

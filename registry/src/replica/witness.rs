@@ -49,10 +49,10 @@ pub fn path(data_dir: &Path) -> PathBuf {
 
 /// The witness, and the lock on the data directory. Clones share both.
 #[derive(Clone, Debug)]
-pub struct WitnessFile(Arc<Inner>);
+pub struct WitnessFile(Arc<WitnessFileState>);
 
 #[derive(Debug)]
-struct Inner {
+struct WitnessFileState {
     path: PathBuf,
     /// The witness, and the store position in the file once this process has written the file.
     witness: Mutex<(StoreRollbackWitness, Option<StorePosition>)>,
@@ -82,7 +82,7 @@ impl WitnessFile {
             Err(error) => return Err(unreadable(error)),
         };
 
-        Ok(Self(Arc::new(Inner {
+        Ok(Self(Arc::new(WitnessFileState {
             path,
             witness: Mutex::new((witness, None)),
             _data_dir_lock: lock,

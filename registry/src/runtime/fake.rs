@@ -8,15 +8,15 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::{
-    Attempt, CrashCause, Instance, InstanceExit, InstanceOrigin, ListedInstance, Runtime,
-    RuntimeCapabilities, RuntimeChange, RuntimeError, RuntimeFault, SpawnSpec,
+    CrashCause, Instance, InstanceExit, InstanceOrigin, ListedInstance, Runtime,
+    RuntimeCapabilities, RuntimeChange, RuntimeError, RuntimeFault, RuntimeOperation, SpawnSpec,
 };
 
 #[derive(Debug, Default)]
-struct Inner {
-    running: BTreeMap<NodeId, Instance>,
-    ended: BTreeMap<NodeId, (Instance, InstanceExit)>,
-    history: Vec<String>,
+struct FakeRuntimeState {
+    running_instances: BTreeMap<NodeId, Instance>,
+    exited_instances: BTreeMap<NodeId, (Instance, InstanceExit)>,
+    call_log: Vec<String>,
     remaining_spawn_failures: usize,
     next_pid: u32,
 }
@@ -25,7 +25,7 @@ struct Inner {
 /// to a second registry to model a machine that outlives the first registry.
 #[derive(Clone, Debug)]
 pub struct FakeRuntime {
-    inner: Arc<Mutex<Inner>>,
+    inner: Arc<Mutex<FakeRuntimeState>>,
     changes: mpsc::Sender<RuntimeChange>,
 }
 
@@ -39,7 +39,7 @@ impl FakeRuntime {
     }
 
     /// Returns a handle to the same machine that reports exits through another channel.
-    pub fn heard_by(&self, changes: mpsc::Sender<RuntimeChange>) -> Self {
+    pub fn reporting_to(&self, changes: mpsc::Sender<RuntimeChange>) -> Self {
         Self {
             inner: self.inner.clone(),
             changes,
@@ -53,22 +53,30 @@ impl FakeRuntime {
 
     /// Returns the nodes that run now.
     pub fn running(&self) -> Vec<NodeId> {
-        self.inner.lock().running.keys().cloned().collect()
+        self.inner
+            .lock()
+            .running_instances
+            .keys()
+            .cloned()
+            .collect()
     }
 
     /// Returns all commands to the runtime, in order: `spawn node1`, `stop node1`.
     pub fn history(&self) -> Vec<String> {
-        self.inner.lock().history.clone()
+        self.inner.lock().call_log.clone()
     }
 
     /// Makes a node's instance exit, and reports the exit.
-    pub async fn end(&self, node: &NodeId, exit: InstanceExit) {
-        let ended = self.inner.lock().running.remove(node);
+    pub async fn exit_instance(&self, node: &NodeId, exit: InstanceExit) {
+        let ended = self.inner.lock().running_instances.remove(node);
         if let Some(instance) = ended {
             let node = instance.node.clone();
             let runtime_handle = instance.runtime_handle.clone();
             let ended_instance = (instance, exit.clone());
-            self.inner.lock().ended.insert(node.clone(), ended_instance);
+            self.inner
+                .lock()
+                .exited_instances
+                .insert(node.clone(), ended_instance);
 
             // The send fails only if the receiver was dropped together with its registry.
             let _ = self
@@ -97,14 +105,14 @@ impl Runtime for FakeRuntime {
 
     fn spawn<'a>(&'a self, spec: &'a SpawnSpec) -> BoxFuture<'a, Result<Instance, RuntimeError>> {
         let mut inner = self.inner.lock();
-        inner.history.push(format!("spawn {}", spec.node));
+        inner.call_log.push(format!("spawn {}", spec.node));
 
         if inner.remaining_spawn_failures > 0 {
             inner.remaining_spawn_failures -= 1;
-            let error = Attempt::Start(spec.node.clone()).failed(RuntimeFault::Injected);
+            let error = RuntimeOperation::Start(spec.node.clone()).failed(RuntimeFault::Injected);
             return ready(Err(error)).boxed();
         }
-        if let Some(running) = inner.running.get(&spec.node) {
+        if let Some(running) = inner.running_instances.get(&spec.node) {
             return ready(Ok(running.clone())).boxed();
         }
 
@@ -119,8 +127,10 @@ impl Runtime for FakeRuntime {
             public_rpc_url: None,
             machine: None,
         };
-        inner.ended.remove(&spec.node);
-        inner.running.insert(spec.node.clone(), instance.clone());
+        inner.exited_instances.remove(&spec.node);
+        inner
+            .running_instances
+            .insert(spec.node.clone(), instance.clone());
         ready(Ok(instance)).boxed()
     }
 
@@ -134,7 +144,10 @@ impl Runtime for FakeRuntime {
 
     fn chain_data(&self) -> BoxFuture<'_, Result<Vec<NodeId>, RuntimeError>> {
         let inner = self.inner.lock();
-        let nodes = inner.running.keys().chain(inner.ended.keys());
+        let nodes = inner
+            .running_instances
+            .keys()
+            .chain(inner.exited_instances.keys());
         ready(Ok(nodes.cloned().collect())).boxed()
     }
 
@@ -145,9 +158,12 @@ impl Runtime for FakeRuntime {
             created_by: InstanceOrigin::Registry,
             exit: ended.cloned(),
         };
-        let running = inner.running.values().map(|instance| found(instance, None));
+        let running = inner
+            .running_instances
+            .values()
+            .map(|instance| found(instance, None));
         let ended = inner
-            .ended
+            .exited_instances
             .values()
             .map(|(instance, exit)| found(instance, Some(exit)));
         ready(Ok(running.chain(ended).collect())).boxed()
@@ -156,10 +172,11 @@ impl Runtime for FakeRuntime {
     fn stop<'a>(&'a self, instance: &'a Instance) -> BoxFuture<'a, Result<(), RuntimeError>> {
         self.inner
             .lock()
-            .history
+            .call_log
             .push(format!("stop {}", instance.node));
         async {
-            self.end(&instance.node, InstanceExit::Clean).await;
+            self.exit_instance(&instance.node, InstanceExit::Clean)
+                .await;
             Ok(())
         }
         .boxed()
@@ -168,11 +185,11 @@ impl Runtime for FakeRuntime {
     fn kill<'a>(&'a self, instance: &'a Instance) -> BoxFuture<'a, Result<(), RuntimeError>> {
         self.inner
             .lock()
-            .history
+            .call_log
             .push(format!("kill {}", instance.node));
         async {
             let exit = InstanceExit::Crash(CrashCause::Signal { signal: 9 });
-            self.end(&instance.node, exit).await;
+            self.exit_instance(&instance.node, exit).await;
             Ok(())
         }
         .boxed()
@@ -180,20 +197,20 @@ impl Runtime for FakeRuntime {
 
     fn remove<'a>(&'a self, node: &'a NodeId) -> BoxFuture<'a, Result<bool, RuntimeError>> {
         let mut inner = self.inner.lock();
-        inner.history.push(format!("remove {node}"));
-        ready(Ok(inner.ended.remove(node).is_some())).boxed()
+        inner.call_log.push(format!("remove {node}"));
+        ready(Ok(inner.exited_instances.remove(node).is_some())).boxed()
     }
 
     fn destroy_key<'a>(&'a self, node: &'a NodeId) -> BoxFuture<'a, Result<(), RuntimeError>> {
         self.inner
             .lock()
-            .history
+            .call_log
             .push(format!("destroy key {node}"));
         ready(Ok(())).boxed()
     }
 
     fn erase<'a>(&'a self, node: &'a NodeId) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        self.inner.lock().history.push(format!("erase {node}"));
+        self.inner.lock().call_log.push(format!("erase {node}"));
         ready(Ok(())).boxed()
     }
 }

@@ -22,19 +22,19 @@ pub(super) fn digest_of(pid: u32) -> Option<OsString> {
 
 /// The value of [`MARKER`]: `<store>/<node>/<spawn attempt>`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Marker {
-    pub(super) store: String,
+pub(super) struct InstanceMarker {
+    pub(super) store_id: String,
     pub(super) node: axolotl_common::NodeId,
     pub(super) spawn_attempt: u64,
 }
 
-impl std::fmt::Display for Marker {
+impl std::fmt::Display for InstanceMarker {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}/{}/{}", self.store, self.node, self.spawn_attempt)
+        write!(f, "{}/{}/{}", self.store_id, self.node, self.spawn_attempt)
     }
 }
 
-impl Marker {
+impl InstanceMarker {
     pub(super) fn parse(text: &str) -> Option<Self> {
         let mut parts = text.split('/');
         let (store, node, spawn_attempt, None) =
@@ -43,7 +43,7 @@ impl Marker {
             return None;
         };
         Some(Self {
-            store: store.to_owned(),
+            store_id: store.to_owned(),
             node: node.parse().ok()?,
             spawn_attempt: spawn_attempt.parse().ok()?,
         })
@@ -56,18 +56,18 @@ impl Marker {
 ///
 /// # Errors
 /// When `/proc` cannot be listed.
-pub(super) fn find(store: &str) -> io::Result<Vec<(u32, u64, Marker)>> {
+pub(super) fn find(store: &str) -> io::Result<Vec<(u32, u64, InstanceMarker)>> {
     let processes = all_processes().map_err(io::Error::other)?;
     let mut found: Vec<_> = processes
         .filter_map(|process| {
             let process = process.ok()?;
             // The environment is unreadable if the process belongs to another user or has exited.
             let environ = process.environ().ok()?;
-            let marker = Marker::parse(environ.get(OsStr::new(MARKER))?.to_str()?)?;
+            let marker = InstanceMarker::parse(environ.get(OsStr::new(MARKER))?.to_str()?)?;
             let pid = u32::try_from(process.pid()).ok()?;
             let stat = running(pid)?;
 
-            let is_own_store = marker.store == store;
+            let is_own_store = marker.store_id == store;
             let is_group_leader = stat.pgrp == process.pid();
             (is_own_store && is_group_leader).then_some((pid, stat.starttime, marker))
         })
@@ -81,15 +81,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn markers_round_trip_and_malformed_ones_are_rejected() {
-        let marker = Marker {
-            store: "ab12".into(),
+    fn process_ownership_markers_round_trip_and_malformed_ones_are_rejected() {
+        let marker = InstanceMarker {
+            store_id: "ab12".into(),
             node: "node3".parse().unwrap(),
             spawn_attempt: 7,
         };
-        assert_eq!(Marker::parse(&marker.to_string()), Some(marker));
+        assert_eq!(InstanceMarker::parse(&marker.to_string()), Some(marker));
         for bad in ["", "a/b", "a/node1/x/y", "a/node1/x"] {
-            assert_eq!(Marker::parse(bad), None, "{bad:?}");
+            assert_eq!(InstanceMarker::parse(bad), None, "{bad:?}");
         }
     }
 }

@@ -12,8 +12,8 @@ pub use axolotl_registry_core::instance::{
     RuntimeCapabilities, RuntimeChange, SpawnSpec,
 };
 pub use axolotl_registry_runtime::{
-    Attempt, CHANGE_QUEUE, KEY_FILE, NodeFile, ReaderSpec, Runtime, RuntimeError, RuntimeFault,
-    change_queue,
+    BlockReaderSpec, CHANGE_QUEUE, KEY_FILE, NodeFile, Runtime, RuntimeError, RuntimeFault,
+    RuntimeOperation, change_queue,
 };
 use axolotl_registry_runtime::{crash_of, disk, node_settings, settings_digest};
 pub use fake::FakeRuntime;

@@ -4,8 +4,8 @@ use axolotl_common::NodeId;
 use futures::future::{BoxFuture, FutureExt, ready};
 
 use super::{
-    Attempt, Instance, ListedInstance, Runtime, RuntimeCapabilities, RuntimeError, RuntimeFault,
-    SpawnSpec,
+    Instance, ListedInstance, Runtime, RuntimeCapabilities, RuntimeError, RuntimeFault,
+    RuntimeOperation, SpawnSpec,
 };
 
 /// Starts nothing.
@@ -25,12 +25,12 @@ impl Runtime for NoRuntime {
     }
 
     fn spawn<'a>(&'a self, spec: &'a SpawnSpec) -> BoxFuture<'a, Result<Instance, RuntimeError>> {
-        let error = Attempt::Start(spec.node.clone()).failed(RuntimeFault::Disabled);
+        let error = RuntimeOperation::Start(spec.node.clone()).failed(RuntimeFault::Disabled);
         ready(Err(error)).boxed()
     }
 
     fn find_release<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<String, RuntimeError>> {
-        let error = Attempt::Release {
+        let error = RuntimeOperation::Release {
             name: name.to_owned(),
         }
         .failed(RuntimeFault::Disabled);
@@ -55,7 +55,7 @@ impl Runtime for NoRuntime {
     }
 
     fn kill<'a>(&'a self, instance: &'a Instance) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        let error = Attempt::Kill(instance.node.clone()).failed(RuntimeFault::Disabled);
+        let error = RuntimeOperation::Kill(instance.node.clone()).failed(RuntimeFault::Disabled);
         ready(Err(error)).boxed()
     }
 

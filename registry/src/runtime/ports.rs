@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn kept_ports_come_first_and_occupied_ones_are_passed_over() {
+    fn a_node_keeps_its_previous_ports_if_they_are_free_and_skips_occupied_ones() {
         // A loopback address of this process alone: on 127.0.0.1, other tests take ports that were free a moment ago.
         let host: IpAddr = (0x7f80_0000 | std::process::id()).to_be_bytes().into();
         let occupied = TcpListener::bind((host, 0)).unwrap();

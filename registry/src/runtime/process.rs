@@ -51,12 +51,12 @@ use tokio::{sync::mpsc, time::timeout};
 use tokio_util::sync::CancellationToken;
 
 pub use self::handle::ProcessHandle;
-use self::{readers::Readers, releases::ReleaseCopies};
+use self::{readers::HistoryReaderProcesses, releases::ReleaseCopies};
 use super::{
-    Attempt, CrashCause, Instance, InstanceExit, InstanceOrigin, KEY_FILE, ListedInstance,
-    NodeFile, PortBases, ReaderSpec, Runtime, RuntimeCapabilities, RuntimeChange, RuntimeError,
-    RuntimeFault, SpawnSpec, crash_of, disk,
-    marker::{self, MARKER, Marker},
+    BlockReaderSpec, CrashCause, Instance, InstanceExit, InstanceOrigin, KEY_FILE, ListedInstance,
+    NodeFile, PortBases, Runtime, RuntimeCapabilities, RuntimeChange, RuntimeError, RuntimeFault,
+    RuntimeOperation, SpawnSpec, crash_of, disk,
+    marker::{self, InstanceMarker, MARKER},
     node_settings,
     ports::Ports,
     program::program,
@@ -81,23 +81,23 @@ const OWN_DIR: &str = ".runtime";
 #[derive(Clone, Debug)]
 pub struct ProcessOptions {
     /// The node's program.
-    pub binary: PathBuf,
+    pub node_binary: PathBuf,
     /// Directory of all nodes' directories.
     pub nodes_dir: PathBuf,
     /// Random name of the store: identifies the children of this registry.
     pub store_id: String,
     /// Address on which children listen, and which they advertise.
-    pub host: IpAddr,
+    pub listen_ip: IpAddr,
     /// The ports from which the children's ports are counted.
-    pub ports: PortBases,
+    pub port_bases: PortBases,
     /// URL at which children reach this registry.
     pub registry_url: String,
     /// Derives the token of each child.
-    pub tokens: TokenDerivationKey,
+    pub token_key: TokenDerivationKey,
     /// Limits of each child.
     pub limits: ProcessLimits,
     /// Additional environment variables of the children.
-    pub environment: Vec<(String, String)>,
+    pub extra_environment: Vec<(String, String)>,
     /// The files that the children's settings name. Children read them in place.
     pub files: Vec<NodeFile>,
 }
@@ -109,29 +109,29 @@ impl ProcessOptions {
     fn digest(&self) -> String {
         let mut files = self.files.clone();
         for file in &mut files {
-            file.is_reloaded |=
-                file.setting == "RPC_TOKEN_FILE" || file.setting == "READ_TOKEN_FILE";
+            file.is_hot_reloaded |=
+                file.variable_name == "RPC_TOKEN_FILE" || file.variable_name == "READ_TOKEN_FILE";
         }
-        settings_digest(&self.environment, &files)
+        settings_digest(&self.extra_environment, &files)
     }
 }
 
 /// A running node process whose exit the registry is waiting to report.
 #[derive(Clone, Debug)]
-struct Watched {
+struct WatchedNodeProcess {
     instance: Instance,
     /// Cancelled once the exit of the process has been reported.
     exit_reported: CancellationToken,
     /// Cancelled when the process is killed for using too much memory.
-    starved: CancellationToken,
+    killed_for_memory: CancellationToken,
 }
 
-impl Watched {
+impl WatchedNodeProcess {
     fn new(instance: Instance) -> Self {
         Self {
             instance,
             exit_reported: CancellationToken::new(),
-            starved: CancellationToken::new(),
+            killed_for_memory: CancellationToken::new(),
         }
     }
 }
@@ -147,18 +147,18 @@ fn start_time_of(instance: &Instance) -> u64 {
     start_time.parse().unwrap_or(0)
 }
 
-struct Inner {
+struct ProcessRuntimeState {
     options: ProcessOptions,
     changes: mpsc::Sender<RuntimeChange>,
     releases: ReleaseCopies,
-    readers: Readers,
+    history_readers: HistoryReaderProcesses,
     /// Watched processes by pid; normally one for each managed node.
-    watched: Mutex<BTreeMap<u32, Watched>>,
+    watched_by_pid: Mutex<BTreeMap<u32, WatchedNodeProcess>>,
 }
 
 /// Starts nodes as child processes.
 #[derive(Clone)]
-pub struct ProcessRuntime(Arc<Inner>);
+pub struct ProcessRuntime(Arc<ProcessRuntimeState>);
 
 fn classify_exit(status: ExitStatus) -> InstanceExit {
     match (status.code(), status.signal()) {
@@ -173,12 +173,12 @@ impl ProcessRuntime {
     /// Returns a runtime that reports exits through `changes`. Must be called inside a tokio
     /// runtime.
     pub fn new(options: ProcessOptions, changes: mpsc::Sender<RuntimeChange>) -> Self {
-        let runtime = Self(Arc::new(Inner {
+        let runtime = Self(Arc::new(ProcessRuntimeState {
             releases: ReleaseCopies::new(options.nodes_dir.join(OWN_DIR).join("releases")),
             options,
             changes,
-            readers: Readers::default(),
-            watched: Mutex::default(),
+            history_readers: HistoryReaderProcesses::default(),
+            watched_by_pid: Mutex::default(),
         }));
         tokio::spawn(rotate_logs(Arc::downgrade(&runtime.0)));
         tokio::spawn(limits::watch_memory(Arc::downgrade(&runtime.0)));
@@ -192,7 +192,7 @@ impl ProcessRuntime {
     /// Runs file operations that may take long off the async threads.
     fn run_blocking<T: Send + 'static>(
         &self,
-        attempt: Attempt,
+        attempt: RuntimeOperation,
         work: impl FnOnce(&Self) -> Result<T, RuntimeFault> + Send + 'static,
     ) -> BoxFuture<'_, Result<T, RuntimeError>> {
         let runtime = self.clone();
@@ -208,7 +208,7 @@ impl ProcessRuntime {
     fn binary(&self, release: Option<&Path>) -> Result<PathBuf, RuntimeFault> {
         let binary = match release {
             Some(release) => self.0.releases.resolve(release),
-            None => self.0.options.binary.clone(),
+            None => self.0.options.node_binary.clone(),
         };
         access(&binary, Access::EXEC_OK)
             .map_err(|error| self.unusable_program_fault(release, error.into()))?;
@@ -218,7 +218,7 @@ impl ProcessRuntime {
     /// Returns the fault for a program that cannot be run. The fault names the release if an
     /// upgrade selected the program, and the configured program otherwise.
     fn unusable_program_fault(&self, release: Option<&Path>, source: io::Error) -> RuntimeFault {
-        let path = release.unwrap_or(&self.0.options.binary).to_owned();
+        let path = release.unwrap_or(&self.0.options.node_binary).to_owned();
         match release {
             Some(_) => RuntimeFault::Release { path, source },
             None => RuntimeFault::Program { path, source },
@@ -228,8 +228,15 @@ impl ProcessRuntime {
     /// Estimates the data size of a new node from the running nodes. Uses the median, because an
     /// archive node has more data and a joining node has less.
     fn typical_data_bytes(&self) -> u64 {
-        let data_dir = |watched: &Watched| self.node_dir(&watched.instance.node).join("data");
-        let dirs: Vec<PathBuf> = self.0.watched.lock().values().map(data_dir).collect();
+        let data_dir =
+            |watched: &WatchedNodeProcess| self.node_dir(&watched.instance.node).join("data");
+        let dirs: Vec<PathBuf> = self
+            .0
+            .watched_by_pid
+            .lock()
+            .values()
+            .map(data_dir)
+            .collect();
 
         let mut sizes: Vec<u64> = dirs.iter().map(|dir| disk::used_bytes(dir)).collect();
         sizes.sort_unstable();
@@ -248,15 +255,15 @@ impl ProcessRuntime {
         let node_dir = self.node_dir(&spec.node);
         let data_dir = node_dir.join("data");
         let log_dir = node_dir.join("log");
-        let marker = Marker {
-            store: options.store_id.clone(),
+        let marker = InstanceMarker {
+            store_id: options.store_id.clone(),
             node: spec.node.clone(),
             spawn_attempt: spec.spawn_attempt,
         };
 
         // If a process that this registry did not start runs on the data, adopt that process.
         let adopted_file = node_dir.join(ADOPTED_FILE);
-        if let Some((pid, start_time)) = data::holder(&data_dir) {
+        if let Some((pid, start_time)) = data::running_node(&data_dir) {
             fs::write(&adopted_file, marker.to_string()).map_err(file_fault(&adopted_file))?;
             if let Some(instance) = self.watch_adopted(pid, start_time, &marker)? {
                 return Ok(instance);
@@ -279,9 +286,9 @@ impl ProcessRuntime {
         let kept = Ports::read(&ports_file);
         let ports = Ports::choose(
             kept,
-            options.ports,
+            options.port_bases,
             spec.node_number,
-            options.host,
+            options.listen_ip,
             &self.ports_of_others(&spec.node),
         )?;
         if kept != Some(ports) {
@@ -298,7 +305,9 @@ impl ProcessRuntime {
         let stderr = log_files::open(&log_file).map_err(file_fault(&log_file))?;
 
         let token_file = node_dir.join("join_token");
-        let token = options.tokens.token(TokenId::Instance(spec.node.clone()));
+        let token = options
+            .token_key
+            .token(TokenId::Instance(spec.node.clone()));
         write_token(&token_file, &token).map_err(|error| RuntimeFault::Secret(error.into()))?;
 
         if let Some(release) = release.filter(|release| *release != binary) {
@@ -307,7 +316,7 @@ impl ProcessRuntime {
             tracing::info!(node = %spec.node, %release, %copy, "the release is gone; running its spare copy");
         }
 
-        let host = options.host.to_string();
+        let host = options.listen_ip.to_string();
         let mut command = tokio::process::Command::new(binary);
         command
             .arg("node")
@@ -316,11 +325,16 @@ impl ProcessRuntime {
             .envs(
                 options
                     .limits
-                    .memory
+                    .memory_bytes
                     .map(|bytes| ("MEMORY_BUDGET", bytes.to_string())),
             )
-            .envs(node_settings(spec, &options.environment))
-            .envs(options.files.iter().map(|file| (&file.setting, &file.path)))
+            .envs(node_settings(spec, &options.extra_environment))
+            .envs(
+                options
+                    .files
+                    .iter()
+                    .map(|file| (&file.variable_name, &file.source_path)),
+            )
             .env(marker::DIGEST, options.digest())
             .env(MARKER, marker.to_string())
             .env("NODE_ID", spec.node.as_str())
@@ -347,9 +361,9 @@ impl ProcessRuntime {
         let pid = child.id().unwrap_or_default();
         // The start time is 0 if the child has already exited. The task below reports that exit.
         let start_time = proc_fs::running(pid).map_or(0, |stat| stat.starttime);
-        let watched = Watched::new(self.instance(&marker, pid, start_time, Some(ports)));
+        let watched = WatchedNodeProcess::new(self.instance(&marker, pid, start_time, Some(ports)));
         let instance = watched.instance.clone();
-        self.0.watched.lock().insert(pid, watched.clone());
+        self.0.watched_by_pid.lock().insert(pid, watched.clone());
 
         let runtime = self.clone();
         tokio::spawn(async move {
@@ -367,12 +381,12 @@ impl ProcessRuntime {
 
     fn instance(
         &self,
-        marker: &Marker,
+        marker: &InstanceMarker,
         pid: u32,
         start_time: u64,
         ports: Option<Ports>,
     ) -> Instance {
-        let address = ports.map(|ports| SocketAddr::new(self.0.options.host, ports.rpc));
+        let address = ports.map(|ports| SocketAddr::new(self.0.options.listen_ip, ports.rpc));
         Instance {
             node: marker.node.clone(),
             spawn_attempt: marker.spawn_attempt,
@@ -384,7 +398,7 @@ impl ProcessRuntime {
     }
 
     fn running_instance(&self, node: &NodeId) -> Option<Instance> {
-        let watched = self.0.watched.lock();
+        let watched = self.0.watched_by_pid.lock();
         watched
             .values()
             .map(|process| &process.instance)
@@ -393,10 +407,10 @@ impl ProcessRuntime {
     }
 
     /// Stops watching a process, and reports its exit to the reconciler.
-    async fn report_exit(&self, pid: u32, watched: Watched, exit: InstanceExit) {
-        self.0.watched.lock().remove(&pid);
+    async fn report_exit(&self, pid: u32, watched: WatchedNodeProcess, exit: InstanceExit) {
+        self.0.watched_by_pid.lock().remove(&pid);
 
-        let exit = if watched.starved.is_cancelled() {
+        let exit = if watched.killed_for_memory.is_cancelled() {
             InstanceExit::Crash(CrashCause::OutOfMemory)
         } else {
             exit
@@ -434,7 +448,7 @@ impl ProcessRuntime {
         &self,
         pid: u32,
         start_time: u64,
-        marker: &Marker,
+        marker: &InstanceMarker,
     ) -> io::Result<Option<Instance>> {
         let Some(process) = ProcessHandle::open(pid, start_time)? else {
             return Ok(None);
@@ -442,8 +456,8 @@ impl ProcessRuntime {
 
         let ports = Ports::read(&self.node_dir(&marker.node).join("ports.json"));
         let instance = self.instance(marker, pid, start_time, ports);
-        let watched = Watched::new(instance.clone());
-        self.0.watched.lock().insert(pid, watched.clone());
+        let watched = WatchedNodeProcess::new(instance.clone());
+        self.0.watched_by_pid.lock().insert(pid, watched.clone());
 
         let runtime = self.clone();
         tokio::spawn(async move {
@@ -455,11 +469,11 @@ impl ProcessRuntime {
     }
 
     /// Returns the pid, start time and marker of a node's process that this store has adopted.
-    fn adopted(&self, node: &NodeId) -> Option<(u32, u64, Marker)> {
+    fn adopted(&self, node: &NodeId) -> Option<(u32, u64, InstanceMarker)> {
         let node_dir = self.node_dir(node);
-        let marker = Marker::parse(&fs::read_to_string(node_dir.join(ADOPTED_FILE)).ok()?)?;
-        let (pid, start_time) = data::holder(&node_dir.join("data"))?;
-        (marker.store == self.0.options.store_id).then_some((pid, start_time, marker))
+        let marker = InstanceMarker::parse(&fs::read_to_string(node_dir.join(ADOPTED_FILE)).ok()?)?;
+        let (pid, start_time) = data::running_node(&node_dir.join("data"))?;
+        (marker.store_id == self.0.options.store_id).then_some((pid, start_time, marker))
     }
 
     /// Infers how a node exited when its exit status is not available. A node that exits on purpose
@@ -488,7 +502,7 @@ impl ProcessRuntime {
         processes.retain(|(.., marker)| self.node_dir(&marker.node).join("ports.json").exists());
         processes.extend(nodes_with_data.iter().filter_map(|node| self.adopted(node)));
         for (pid, start_time, marker) in processes {
-            if !self.0.watched.lock().contains_key(&pid) {
+            if !self.0.watched_by_pid.lock().contains_key(&pid) {
                 // If the process has exited by now, its node is listed below because it has data.
                 self.watch_adopted(pid, start_time, &marker)?;
             }
@@ -496,7 +510,7 @@ impl ProcessRuntime {
 
         let mut instances: Vec<ListedInstance> = self
             .0
-            .watched
+            .watched_by_pid
             .lock()
             .values()
             .map(|watched| ListedInstance {
@@ -580,7 +594,7 @@ impl ProcessRuntime {
     }
 
     /// Kills a process; its watcher reports the exit.
-    fn crash(instance: &Instance) -> Result<(), RuntimeFault> {
+    fn send_sigkill(instance: &Instance) -> Result<(), RuntimeFault> {
         let RuntimeInfo::Process { pid } = instance.runtime_info else {
             return Err(RuntimeFault::NoProcess);
         };
@@ -598,7 +612,7 @@ impl ProcessRuntime {
         let Some(process) = ProcessHandle::open(pid, start_time_of(instance))? else {
             return Ok(());
         };
-        let watched = self.0.watched.lock().get(&pid).cloned();
+        let watched = self.0.watched_by_pid.lock().get(&pid).cloned();
 
         for (signal, limit) in [(Signal::TERM, TERM_TIMEOUT), (Signal::KILL, KILL_TIMEOUT)] {
             process.signal(signal)?;
@@ -651,23 +665,26 @@ impl Runtime for ProcessRuntime {
     fn spawn<'a>(&'a self, spec: &'a SpawnSpec) -> BoxFuture<'a, Result<Instance, RuntimeError>> {
         async move {
             self.start(spec)
-                .map_err(|fault| Attempt::Start(spec.node.clone()).failed(fault))
+                .map_err(|fault| RuntimeOperation::Start(spec.node.clone()).failed(fault))
         }
         .boxed()
     }
 
     fn find_release<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<String, RuntimeError>> {
         let name = name.to_owned();
-        self.run_blocking(Attempt::Release { name: name.clone() }, move |runtime| {
-            let release = program(&name)?;
-            runtime.0.releases.keep(Path::new(&release));
-            Ok(release)
-        })
+        self.run_blocking(
+            RuntimeOperation::Release { name: name.clone() },
+            move |runtime| {
+                let release = program(&name)?;
+                runtime.0.releases.keep(Path::new(&release));
+                Ok(release)
+            },
+        )
     }
 
     fn check<'a>(&'a self, release: Option<&'a str>) -> BoxFuture<'a, Result<(), RuntimeError>> {
         let release = release.map(PathBuf::from);
-        self.run_blocking(Attempt::Check, move |runtime| {
+        self.run_blocking(RuntimeOperation::Check, move |runtime| {
             let release = release.as_deref();
             let copies = &runtime.0.releases;
             if let Some(release) = release {
@@ -681,7 +698,7 @@ impl Runtime for ProcessRuntime {
     }
 
     fn chain_data(&self) -> BoxFuture<'_, Result<Vec<NodeId>, RuntimeError>> {
-        self.run_blocking(Attempt::List, |runtime| {
+        self.run_blocking(RuntimeOperation::List, |runtime| {
             let mut nodes = Vec::new();
             for node in runtime.nodes_with_data()? {
                 let data = runtime.node_dir(&node).join("data");
@@ -699,9 +716,9 @@ impl Runtime for ProcessRuntime {
         let digest = options.digest();
         // Children that run an earlier release read their token only once, so their digest covers
         // the token. Accept that form of the digest too.
-        let legacy_digest = settings_digest(&options.environment, &options.files);
+        let legacy_digest = settings_digest(&options.extra_environment, &options.files);
 
-        let watched = self.0.watched.lock();
+        let watched = self.0.watched_by_pid.lock();
         let stale_nodes: Vec<NodeId> = watched
             .iter()
             .filter(|(pid, _)| {
@@ -713,18 +730,24 @@ impl Runtime for ProcessRuntime {
         ready(Ok(stale_nodes)).boxed()
     }
 
-    fn start_reader<'a>(&'a self, spec: &'a ReaderSpec) -> BoxFuture<'a, Result<(), RuntimeError>> {
+    fn start_reader<'a>(
+        &'a self,
+        spec: &'a BlockReaderSpec,
+    ) -> BoxFuture<'a, Result<(), RuntimeError>> {
         let spec = spec.clone();
-        self.run_blocking(Attempt::Read(spec.node.clone()), move |runtime| {
-            let binary = runtime.binary(spec.release.as_deref().map(Path::new))?;
+        self.run_blocking(RuntimeOperation::Read(spec.node.clone()), move |runtime| {
+            let binary = runtime.binary(spec.program_or_image.as_deref().map(Path::new))?;
             let node_dir = runtime.node_dir(&spec.node);
             let url = &runtime.0.options.registry_url;
-            runtime.0.readers.start(&spec, &binary, &node_dir, url)
+            runtime
+                .0
+                .history_readers
+                .start(&spec, &binary, &node_dir, url)
         })
     }
 
     fn remove_reader<'a>(&'a self, node: &'a NodeId) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        self.0.readers.remove(node);
+        self.0.history_readers.remove(node);
         ready(Ok(())).boxed()
     }
 
@@ -734,7 +757,7 @@ impl Runtime for ProcessRuntime {
 
     fn load_lease(&self) -> BoxFuture<'_, Result<Option<String>, RuntimeError>> {
         let dir = self.0.options.nodes_dir.join(OWN_DIR);
-        self.run_blocking(Attempt::Lease, move |_| {
+        self.run_blocking(RuntimeOperation::Lease, move |_| {
             Ok(lease::load(&dir).map_err(io::Error::other)?)
         })
     }
@@ -742,7 +765,7 @@ impl Runtime for ProcessRuntime {
     fn store_lease<'a>(&'a self, text: &'a str) -> BoxFuture<'a, Result<(), RuntimeError>> {
         let dir = self.0.options.nodes_dir.join(OWN_DIR);
         let text = text.to_owned();
-        self.run_blocking(Attempt::Lease, move |_| {
+        self.run_blocking(RuntimeOperation::Lease, move |_| {
             Ok(lease::store(&dir, &text).map_err(io::Error::other)?)
         })
     }
@@ -750,7 +773,7 @@ impl Runtime for ProcessRuntime {
     fn list(&self) -> BoxFuture<'_, Result<Vec<ListedInstance>, RuntimeError>> {
         async move {
             self.list_instances()
-                .map_err(|fault| Attempt::List.failed(fault))
+                .map_err(|fault| RuntimeOperation::List.failed(fault))
         }
         .boxed()
     }
@@ -759,21 +782,21 @@ impl Runtime for ProcessRuntime {
         async move {
             self.terminate(instance)
                 .await
-                .map_err(|fault| Attempt::Stop(instance.node.clone()).failed(fault))
+                .map_err(|fault| RuntimeOperation::Stop(instance.node.clone()).failed(fault))
         }
         .boxed()
     }
 
     fn kill<'a>(&'a self, instance: &'a Instance) -> BoxFuture<'a, Result<(), RuntimeError>> {
-        let killed = Self::crash(instance)
-            .map_err(|fault| Attempt::Kill(instance.node.clone()).failed(fault));
+        let killed = Self::send_sigkill(instance)
+            .map_err(|fault| RuntimeOperation::Kill(instance.node.clone()).failed(fault));
         ready(killed).boxed()
     }
 
     fn remove<'a>(&'a self, node: &'a NodeId) -> BoxFuture<'a, Result<bool, RuntimeError>> {
         async move {
             self.retire(node)
-                .map_err(|fault| Attempt::Remove(node.clone()).failed(fault))
+                .map_err(|fault| RuntimeOperation::Remove(node.clone()).failed(fault))
         }
         .boxed()
     }
@@ -781,7 +804,7 @@ impl Runtime for ProcessRuntime {
     fn destroy_key<'a>(&'a self, node: &'a NodeId) -> BoxFuture<'a, Result<(), RuntimeError>> {
         async move {
             self.remove_key(node)
-                .map_err(|fault| Attempt::DestroyKey(node.clone()).failed(fault))
+                .map_err(|fault| RuntimeOperation::DestroyKey(node.clone()).failed(fault))
         }
         .boxed()
     }
@@ -789,14 +812,14 @@ impl Runtime for ProcessRuntime {
     fn erase<'a>(&'a self, node: &'a NodeId) -> BoxFuture<'a, Result<(), RuntimeError>> {
         async move {
             self.remove_data(node)
-                .map_err(|fault| Attempt::Erase(node.clone()).failed(fault))
+                .map_err(|fault| RuntimeOperation::Erase(node.clone()).failed(fault))
         }
         .boxed()
     }
 }
 
 /// Rotates the children's logs periodically, until the runtime is dropped.
-async fn rotate_logs(runtime: std::sync::Weak<Inner>) {
+async fn rotate_logs(runtime: std::sync::Weak<ProcessRuntimeState>) {
     let mut tick = tokio::time::interval(LOG_INTERVAL);
     loop {
         tick.tick().await;

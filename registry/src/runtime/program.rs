@@ -27,7 +27,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_release_is_a_program_and_links_are_followed_once() {
+    fn a_release_path_must_be_an_executable_file_and_a_symlink_resolves_to_its_target() {
         let dir = tempfile::tempdir().unwrap();
         let real = dir.path().canonicalize().unwrap().join("axolotl-2");
         let link = dir.path().join("current");

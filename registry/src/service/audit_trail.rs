@@ -31,7 +31,7 @@ const MAX_REMEMBERED_CALLS: usize = 256;
 
 /// How a call is recorded if the same actor made it shortly before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Repetition {
+pub(crate) enum AuditRepetitionPolicy {
     /// The call is recorded like any other.
     Recorded,
     /// The call is recorded only if its outcome differs. Commands repeat such calls while they
@@ -47,20 +47,22 @@ pub(crate) enum Repetition {
 pub(super) struct AuditTrail {
     quotas: AuditQuotas,
     /// The last repeatable call per actor, user ID and path, and when it was recorded.
-    last_calls: BTreeMap<(String, Option<u32>, String), (AdminCall, Now)>,
+    last_repeatable_calls: BTreeMap<(String, Option<u32>, String), (AdminCall, Now)>,
 }
 
 impl AuditTrail {
     pub(super) fn new(stored: &BTreeMap<AuditKey, Event>) -> Self {
         Self {
             quotas: AuditQuotas::of(stored.values()),
-            last_calls: BTreeMap::new(),
+            last_repeatable_calls: BTreeMap::new(),
         }
     }
 
     /// Returns the outcome that the same call has had within the [`REPEAT_INTERVAL`].
     fn earlier_outcome(&self, call: &AdminCall, now: Now) -> Option<CallOutcome> {
-        let (last, recorded_at) = self.last_calls.get(&Self::repetition_key(call))?;
+        let (last, recorded_at) = self
+            .last_repeatable_calls
+            .get(&Self::repetition_key(call))?;
         let last_without_outcome = AdminCall {
             outcome: None,
             ..last.clone()
@@ -71,17 +73,18 @@ impl AuditTrail {
     }
 
     fn remember(&mut self, call: AdminCall, now: Now) {
-        if self.last_calls.len() == MAX_REMEMBERED_CALLS {
-            self.last_calls.clear();
+        if self.last_repeatable_calls.len() == MAX_REMEMBERED_CALLS {
+            self.last_repeatable_calls.clear();
         }
-        self.last_calls
+        self.last_repeatable_calls
             .insert(Self::repetition_key(&call), (call, now));
     }
 
     /// Forgets the calls that change something. After another change, the same call is a new
     /// action: a maintenance that has ended can begin again.
     fn forget_changes(&mut self) {
-        self.last_calls.retain(|_, (call, _)| is_download(call));
+        self.last_repeatable_calls
+            .retain(|_, (call, _)| is_download(call));
     }
 
     fn repetition_key(call: &AdminCall) -> (String, Option<u32>, String) {
@@ -95,9 +98,9 @@ fn is_download(call: &AdminCall) -> bool {
 
 /// The IDs of the entries that await their outcome.
 #[derive(Clone, Debug, Default)]
-pub(super) struct OpenEntries(Arc<Mutex<BTreeSet<u64>>>);
+pub(super) struct OpenAuditEntries(Arc<Mutex<BTreeSet<u64>>>);
 
-impl OpenEntries {
+impl OpenAuditEntries {
     /// Removes the first open entry from a list of events, and all that follow it.
     pub(super) fn hold_back(&self, events: &mut Vec<Event>) {
         if let Some(first_open) = self.0.lock().first() {
@@ -109,17 +112,17 @@ impl OpenEntries {
 /// An entry that awaits its outcome. Dropping it lets event streams continue, whether or not an
 /// outcome was written.
 #[derive(Debug)]
-struct OpenEntry {
+struct OpenAuditEntry {
     event: Event,
-    open_entries: OpenEntries,
-    newest_event: watch::Sender<u64>,
+    open_entries: OpenAuditEntries,
+    newest_event_id: watch::Sender<u64>,
 }
 
-impl Drop for OpenEntry {
+impl Drop for OpenAuditEntry {
     fn drop(&mut self) {
         self.open_entries.0.lock().remove(&self.event.id);
         // Wake the event streams that wait at this entry.
-        self.newest_event.send_modify(|_| {});
+        self.newest_event_id.send_modify(|_| {});
     }
 }
 
@@ -127,10 +130,10 @@ impl Drop for OpenEntry {
 #[derive(Debug)]
 pub(crate) struct AuditedCall {
     call: AdminCall,
-    repetition: Repetition,
+    repetition: AuditRepetitionPolicy,
     earlier_outcome: Option<CallOutcome>,
     /// `None` if the call is folded into the entry of an earlier, identical call.
-    entry: Option<OpenEntry>,
+    entry: Option<OpenAuditEntry>,
 }
 
 impl AuditedCall {
@@ -138,13 +141,14 @@ impl AuditedCall {
     pub(crate) async fn begin(
         registry: &Registry,
         call: AdminCall,
-        repetition: Repetition,
+        repetition: AuditRepetitionPolicy,
     ) -> Result<Self, ServiceError> {
         let begin = move |owned: &mut LockedState, outside: &UnlockedState| {
             let earlier_outcome = owned
                 .audit_trail
                 .earlier_outcome(&call, outside.clocks().now);
-            let is_folded = repetition == Repetition::Folded && earlier_outcome.is_some();
+            let is_folded =
+                repetition == AuditRepetitionPolicy::Folded && earlier_outcome.is_some();
             let mut audited = Self {
                 call,
                 repetition,
@@ -189,10 +193,10 @@ impl AuditedCall {
             let removed = owned.audit_trail.quotas.admit(&event, SystemTime::now());
             self.write(owned, event, removed)?;
 
-            if self.repetition != Repetition::NotArchived && !is_download(&self.call) {
+            if self.repetition != AuditRepetitionPolicy::NotArchived && !is_download(&self.call) {
                 owned.audit_trail.forget_changes();
             }
-            if self.repetition != Repetition::Recorded && !is_repeated {
+            if self.repetition != AuditRepetitionPolicy::Recorded && !is_repeated {
                 owned.audit_trail.remember(self.call, outside.clocks().now);
             }
             Ok(())
@@ -207,7 +211,7 @@ impl AuditedCall {
         removed: Vec<AuditKey>,
     ) -> Result<(), ServiceError> {
         let is_exempt_from_backup =
-            self.repetition == Repetition::NotArchived && self.earlier_outcome.is_some();
+            self.repetition == AuditRepetitionPolicy::NotArchived && self.earlier_outcome.is_some();
         let change = AuditTrailChange {
             written: vec![event],
             removed,
@@ -223,7 +227,7 @@ fn open_entry(
     owned: &mut LockedState,
     outside: &UnlockedState,
     call: &AdminCall,
-) -> Result<OpenEntry, ServiceError> {
+) -> Result<OpenAuditEntry, ServiceError> {
     let outcome = owned
         .core
         .admin()
@@ -235,10 +239,10 @@ fn open_entry(
     let event = event.expect("the core announces every call");
 
     outside.open_audit_entries.0.lock().insert(event.id);
-    let entry = OpenEntry {
+    let entry = OpenAuditEntry {
         event,
         open_entries: outside.open_audit_entries.clone(),
-        newest_event: outside.newest_event_id.clone(),
+        newest_event_id: outside.newest_event_id.clone(),
     };
     owned.settle(outside, outcome)?;
     Ok(entry)

@@ -49,7 +49,8 @@ impl Registry {
         cpu_percent: u8,
     ) -> Result<(Vec<String>, Result<SnapshotReadTicket, SigningFault>), ServiceError> {
         let issued = self.run(move |owned, outside| {
-            owned.last_ticket_ms = next_ticket_ms(owned.last_ticket_ms, outside.clocks().wall_ms);
+            owned.last_snapshot_ticket_ms =
+                next_ticket_ms(owned.last_snapshot_ticket_ms, outside.clocks().wall_ms);
 
             let core = &owned.core;
             let settings = core.settings();
@@ -62,7 +63,7 @@ impl Registry {
             let mut ticket = SnapshotReadTicket {
                 genesis_hash: chain.genesis_document.hash(),
                 readable_node_key: node,
-                issued_ms: owned.last_ticket_ms,
+                issued_ms: owned.last_snapshot_ticket_ms,
                 includes_old_blocks: blocks,
                 max_cpu_percent: cpu_percent,
                 appointment: settings.appointment.clone(),
@@ -74,7 +75,7 @@ impl Registry {
         let (urls, ticket) = issued.await?;
 
         // If an external program holds the authority key, the ticket still needs its signature.
-        let Some(command) = &self.0.outside.signing_command else {
+        let Some(command) = &self.0.unlocked.signing_command else {
             return Ok((urls, Ok(ticket)));
         };
         let signature = command.sign(&ticket.sign_bytes()).await;

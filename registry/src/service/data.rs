@@ -15,7 +15,7 @@ impl Registry {
 
     /// Returns the path of the file that holds a genesis with too many accounts for the store.
     pub fn genesis_file(&self) -> PathBuf {
-        let join_token_file = &self.0.outside.join_token_file;
+        let join_token_file = &self.0.unlocked.join_token_file;
         join_token_file.with_file_name(GENESIS_FILE)
     }
 

@@ -8,7 +8,7 @@ impl Registry {
     /// Returns the token with which the readers of this process offer blocks.
     pub fn reader_token(&self) -> Token {
         self.token_key()
-            .token(self.0.outside.reader_token_id.clone())
+            .token(self.0.unlocked.reader_token_id.clone())
     }
 
     /// Returns the nodes whose data should be read, and the release that is to read it.

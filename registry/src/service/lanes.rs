@@ -15,7 +15,7 @@ const TRUSTED_LANE_PERMITS: usize = 3;
 
 /// The origin of an input.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Lane {
+pub(super) enum InputLane {
     /// The registry's own decisions, operators, and nodes that have or may get a seat.
     Trusted,
     /// Nodes with any other key.
@@ -26,10 +26,10 @@ pub(super) enum Lane {
     Probes,
 }
 
-/// One queue for each [`Lane`]. An input whose caller is gone leaves its queue.
-pub(super) struct Lanes([Arc<Semaphore>; 4]);
+/// One queue for each [`InputLane`]. An input whose caller is gone leaves its queue.
+pub(super) struct InputLanes([Arc<Semaphore>; 4]);
 
-impl Lanes {
+impl InputLanes {
     pub(super) fn new() -> Self {
         Self([TRUSTED_LANE_PERMITS, 1, 1, 1].map(|permits| Arc::new(Semaphore::new(permits))))
     }
@@ -41,7 +41,7 @@ impl Lanes {
     /// When the runtime shuts down.
     pub(super) async fn run<T: Send + 'static>(
         &self,
-        lane: Lane,
+        lane: InputLane,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, JoinError> {
         let done = self.run_boxed(lane, Box::new(|| Box::new(work()))).await?;
@@ -52,7 +52,7 @@ impl Lanes {
     /// tokio's task code, which adds up to a fifth of the crate.
     async fn run_boxed(
         &self,
-        lane: Lane,
+        lane: InputLane,
         work: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send>,
     ) -> Result<Box<dyn Any + Send>, JoinError> {
         let semaphore = Arc::clone(&self.0[lane as usize]);

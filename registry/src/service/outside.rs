@@ -18,14 +18,16 @@ use axolotl_common::{
 };
 use axolotl_large_genesis::staged;
 use axolotl_registry_core::check_access;
-use axolotl_registry_core::{ClockReadings, Core, Effect, MetricEvent, Now, stored::StoreWrite};
+use axolotl_registry_core::{
+    ClockReadings, Effect, MetricEvent, Now, RegistryCore, stored::StoreWrite,
+};
 use axolotl_service::rpc_access::TokenFile;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    KeyStanding, Setup, audit_trail::OpenEntries, signing::MAX_CONCURRENT_SIGNATURES, story,
-    wall_ms,
+    KeyStanding, RegistrySetup, audit_trail::OpenAuditEntries, signing::MAX_CONCURRENT_SIGNATURES,
+    story, wall_ms,
 };
 use crate::{
     authority::SecretError,
@@ -48,14 +50,14 @@ pub(super) struct UnlockedState {
     /// Whether the last attempt to have something signed failed.
     pub(super) is_signing_failing: AtomicBool,
     pub(super) join_token_file: PathBuf,
-    shared_token_file: Option<PathBuf>,
+    shared_join_token_file: Option<PathBuf>,
     pub(super) admin_token: TokenFile,
     pub(super) read_token: Option<TokenFile>,
     pub(super) authority_key: PublicKey,
     /// Process ID of the supervised archiver, or 0.
     pub(super) archiver_pid: AtomicU32,
     pub(super) started_at: Instant,
-    pub(super) started_ms: u64,
+    pub(super) started_at_unix_ms: u64,
     pub(super) metrics: Metrics,
     pub(super) wake_reconciler: Notify,
     pub(super) wake_recovery: Notify,
@@ -63,46 +65,46 @@ pub(super) struct UnlockedState {
     pub(super) is_recovery_idle: AtomicBool,
     pub(super) are_all_nodes_healthy: AtomicBool,
     /// The core's next deadline, as time since the start.
-    pub(super) wake_at: watch::Sender<Option<Now>>,
+    pub(super) next_core_deadline: watch::Sender<Option<Now>>,
     pub(super) newest_event_id: watch::Sender<u64>,
     /// Incremented whenever control streams may have something to send.
-    pub(super) streams_version: watch::Sender<u64>,
+    pub(super) control_streams_version: watch::Sender<u64>,
     /// Counts the effects that may have changed the list of nodes.
-    pub(super) nodes_revision: AtomicU64,
+    pub(super) node_list_revision: AtomicU64,
     pub(super) key_standings: watch::Sender<BTreeMap<PublicKey, KeyStanding>>,
-    pub(super) open_audit_entries: OpenEntries,
-    pub(super) ending: CancellationToken,
+    pub(super) open_audit_entries: OpenAuditEntries,
+    pub(super) shutdown: CancellationToken,
     pub(super) fatal_error: OnceLock<String>,
 }
 
 impl UnlockedState {
-    pub(super) fn new(setup: &Setup) -> Self {
+    pub(super) fn new(setup: &RegistrySetup) -> Self {
         Self {
             token_key: setup.token_key.clone(),
-            signing_command: setup.signing.clone(),
+            signing_command: setup.signing_command.clone(),
             signing_permits: Semaphore::new(MAX_CONCURRENT_SIGNATURES),
             is_signing_failing: AtomicBool::new(false),
             join_token_file: setup.join_token_file.clone(),
-            shared_token_file: setup.shared_token_file.clone(),
+            shared_join_token_file: setup.shared_join_token_file.clone(),
             admin_token: setup.admin_token.clone(),
             read_token: setup.read_token.clone(),
-            authority_key: setup.core.authority.public(),
+            authority_key: setup.core_settings.authority.public(),
             reader_token_id: TokenId::generate(),
             archiver_pid: AtomicU32::new(0),
             started_at: Instant::now(),
-            started_ms: wall_ms(),
+            started_at_unix_ms: wall_ms(),
             metrics: Metrics::new(),
             wake_reconciler: Notify::new(),
             wake_recovery: Notify::new(),
             is_recovery_idle: AtomicBool::new(false),
             are_all_nodes_healthy: AtomicBool::new(false),
-            wake_at: watch::Sender::new(None),
+            next_core_deadline: watch::Sender::new(None),
             newest_event_id: watch::Sender::new(0),
-            streams_version: watch::Sender::new(0),
-            nodes_revision: AtomicU64::new(0),
+            control_streams_version: watch::Sender::new(0),
+            node_list_revision: AtomicU64::new(0),
             key_standings: watch::Sender::default(),
-            open_audit_entries: OpenEntries::default(),
-            ending: CancellationToken::new(),
+            open_audit_entries: OpenAuditEntries::default(),
+            shutdown: CancellationToken::new(),
             fatal_error: OnceLock::new(),
         }
     }
@@ -133,7 +135,7 @@ impl UnlockedState {
                     | Effect::NotifyStreams
             );
             if may_change_nodes {
-                self.nodes_revision.fetch_add(1, Ordering::Relaxed);
+                self.node_list_revision.fetch_add(1, Ordering::Relaxed);
             }
 
             match effect {
@@ -155,11 +157,13 @@ impl UnlockedState {
                     self.newest_event_id.send_replace(event.id);
                     previous_event = Some(event);
                 }
-                Effect::NotifyStreams => self.streams_version.send_modify(|version| *version += 1),
+                Effect::NotifyStreams => self
+                    .control_streams_version
+                    .send_modify(|version| *version += 1),
                 Effect::Replan => self.wake_reconciler.notify_one(),
                 Effect::Recover => self.wake_recovery.notify_one(),
                 Effect::WakeAt(at) => {
-                    self.wake_at.send_replace(at);
+                    self.next_core_deadline.send_replace(at);
                 }
                 Effect::PublishNodeCounts(counts) => {
                     let are_all_nodes_healthy =
@@ -180,19 +184,19 @@ impl UnlockedState {
     }
 
     /// Writes the join token into the file from which an operator copies it to other machines.
-    pub(super) fn publish_join_token(&self, core: &Core) -> Result<(), SecretError> {
+    pub(super) fn publish_join_token(&self, core: &RegistryCore) -> Result<(), SecretError> {
         match core.state().tokens.join_token().cloned() {
             Some(id) => join_token::publish(
                 &self.token_key.token(id),
                 &self.join_token_file,
-                self.shared_token_file.as_deref(),
+                self.shared_join_token_file.as_deref(),
             ),
             None => Ok(()),
         }
     }
 
     /// Makes new keys visible to [`Registry::knows`] and [`Registry::trusts`].
-    pub(super) fn publish_keys(&self, core: &Core) {
+    pub(super) fn publish_keys(&self, core: &RegistryCore) {
         let state = core.state();
         self.key_standings.send_if_modified(|standings| {
             // A node that is no longer on record stays registered.

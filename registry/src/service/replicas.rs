@@ -26,7 +26,7 @@ impl Registry {
 
     /// Returns the secret by which a standby vouches for a call on its control socket.
     pub(crate) fn replica_secret(&self) -> BearerToken {
-        replica::secret(&self.0.outside.token_key)
+        replica::secret(&self.0.unlocked.token_key)
     }
 
     /// Passes the stored lease to the core, and updates the lease until it names the newest ballot.
@@ -52,7 +52,7 @@ impl Registry {
 
     /// Renews the lease in the store until the registry ends.
     pub(crate) async fn keep_stored_lease(self) {
-        while !self.ending().is_cancelled() && self.renew_stored_lease().await.is_ok() {
+        while !self.shutdown_token().is_cancelled() && self.renew_stored_lease().await.is_ok() {
             sleep(LEASE_INTERVAL).await;
         }
     }

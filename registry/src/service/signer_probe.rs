@@ -18,7 +18,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The outcome of a probe.
-enum ProbeOutcome {
+enum SignerProbeOutcome {
     Signs,
     /// The signer signs a short message, but not one of the probed size.
     Refuses(SigningFault),
@@ -26,25 +26,25 @@ enum ProbeOutcome {
     IsDown,
 }
 
-async fn probe(command: &SigningCommand, bytes: usize) -> ProbeOutcome {
+async fn probe(command: &SigningCommand, bytes: usize) -> SignerProbeOutcome {
     let long = SignedDirective::probe_bytes(bytes);
     let short = SignedDirective::probe_bytes(0);
 
     if command.sign(&long).await.is_ok() {
-        return ProbeOutcome::Signs;
+        return SignerProbeOutcome::Signs;
     }
     if command.sign(&short).await.is_err() {
-        return ProbeOutcome::IsDown;
+        return SignerProbeOutcome::IsDown;
     }
 
     // Try the long message again, because the first attempt may have hit the end of an outage.
     let retried = command.sign(&long).await;
-    retried.map_or_else(ProbeOutcome::Refuses, |_| ProbeOutcome::Signs)
+    retried.map_or_else(SignerProbeOutcome::Refuses, |_| SignerProbeOutcome::Signs)
 }
 
 /// Probes at the start and whenever the chain grows, until the registry ends.
 pub async fn run(registry: Registry, command: SigningCommand) {
-    let ending = registry.ending().clone();
+    let ending = registry.shutdown_token().clone();
     ending.run_until_cancelled(watch(&registry, &command)).await;
 }
 
@@ -68,12 +68,12 @@ async fn watch(registry: &Registry, command: &SigningCommand) -> Result<(), Serv
             }
         } else if !last_failure.is_some_and(is_recent_failure_of_same_size) {
             match probe(command, needed_bytes).await {
-                ProbeOutcome::Signs => largest_signed_bytes = needed_bytes,
-                ProbeOutcome::Refuses(fault) => {
+                SignerProbeOutcome::Signs => largest_signed_bytes = needed_bytes,
+                SignerProbeOutcome::Refuses(fault) => {
                     last_failure = Some((needed_bytes, Instant::now()));
                     report(registry, Some((needed_bytes, Notice::from(&fault)))).await?;
                 }
-                ProbeOutcome::IsDown => last_failure = Some((needed_bytes, Instant::now())),
+                SignerProbeOutcome::IsDown => last_failure = Some((needed_bytes, Instant::now())),
             }
         }
         sleep(CHECK_INTERVAL).await;

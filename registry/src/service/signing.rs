@@ -35,7 +35,7 @@ impl Registry {
     ) -> Result<Option<Signature>, ServiceError> {
         let result = tokio::select! {
             biased;
-            () = self.ending().cancelled() => return Err(ServiceError::Ending),
+            () = self.shutdown_token().cancelled() => return Err(ServiceError::Ending),
             result = command.sign(message) => result,
         };
 
@@ -43,7 +43,7 @@ impl Registry {
         let is_failing = result.is_err();
         let was_failing = self
             .0
-            .outside
+            .unlocked
             .is_signing_failing
             .swap(is_failing, Ordering::Relaxed);
         if was_failing != is_failing {
@@ -66,7 +66,7 @@ impl Registry {
     async fn pause_before_retry(&self) -> Result<(), ServiceError> {
         tokio::select! {
             biased;
-            () = self.ending().cancelled() => Err(ServiceError::Ending),
+            () = self.shutdown_token().cancelled() => Err(ServiceError::Ending),
             () = sleep(RETRY_INTERVAL) => Ok(()),
         }
     }
@@ -77,7 +77,7 @@ impl Registry {
         &self,
         directives: &mut [SignedDirective],
     ) -> Result<(), ServiceError> {
-        let outside = &self.0.outside;
+        let outside = &self.0.unlocked;
         let Some(command) = &outside.signing_command else {
             return Ok(());
         };
@@ -113,7 +113,7 @@ impl Registry {
         key: PublicKey,
         process: ProcessId,
     ) -> Result<RegisterResponse, ServiceError> {
-        let Some(command) = &self.0.outside.signing_command else {
+        let Some(command) = &self.0.unlocked.signing_command else {
             return answer;
         };
         match answer {
@@ -142,7 +142,7 @@ impl Registry {
         key: PublicKey,
         process: ProcessId,
     ) -> Result<(), ServiceError> {
-        let Some(command) = &self.0.outside.signing_command else {
+        let Some(command) = &self.0.unlocked.signing_command else {
             return Ok(());
         };
 
@@ -168,7 +168,7 @@ impl Registry {
             }
             tokio::select! {
                 biased;
-                () = self.ending().cancelled() => return,
+                () = self.shutdown_token().cancelled() => return,
                 changed = changed.changed() => if changed.is_err() { return },
                 () = sleep(RETRY_INTERVAL) => {}
             }

@@ -35,22 +35,22 @@ fn key(i: u8) -> KeyPair {
     KeyPair::from_seed(&[i; 32])
 }
 
-fn setup(dir: &Path, genesis_nodes: usize) -> Setup {
+fn setup(dir: &Path, genesis_nodes: usize) -> RegistrySetup {
     let rules = ClusterRules {
         open_registration: true,
         approved_validator_keys: (1..=20).map(|i| key(i).public()).collect(),
         ..ClusterRules::for_validators(genesis_nodes)
     };
-    Setup {
-        core: CoreSettings {
+    RegistrySetup {
+        core_settings: CoreSettings {
             rules,
             genesis: GenesisTemplate::development(&ConsensusTiming::default()),
             authority: key(99).into(),
             appointment: None,
         },
         token_key: TokenDerivationKey::derive(&key(99)),
-        signing: None,
-        shared_token_file: None,
+        signing_command: None,
+        shared_join_token_file: None,
         join_token_file: dir.join("join_token"),
         admin_token: read_or_make_bearer_token(&dir.join("admin_token"), TokenFormat::Admin)
             .unwrap(),
@@ -121,7 +121,7 @@ async fn form(dir: &Path, fail_at: u64) -> (Option<axolotl_common::Hash>, bool) 
             }
             Err(ServiceError::Call(CallError::Refused(CallRefusal::Replay { .. }))) => {}
             Err(error) => {
-                assert!(registry.ending().is_cancelled(), "{error}");
+                assert!(registry.shutdown_token().is_cancelled(), "{error}");
                 return (shown, false);
             }
         }
@@ -130,7 +130,7 @@ async fn form(dir: &Path, fail_at: u64) -> (Option<axolotl_common::Hash>, bool) 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failure_at_every_write_leaves_one_genesis() {
+async fn the_registry_creates_exactly_one_genesis_whichever_store_write_fails() {
     let mut completed = false;
     for fail_at in 1..40 {
         let dir = tempfile::tempdir().unwrap();
@@ -225,7 +225,7 @@ impl Rig {
         let (exits, heard) = change_queue();
         let runtime = machine.map_or_else(
             || FakeRuntime::new(exits.clone()),
-            |machine| machine.heard_by(exits.clone()),
+            |machine| machine.reporting_to(exits.clone()),
         );
         let shared: Arc<dyn Runtime> = Arc::new(runtime.clone());
         let reconciler =
@@ -263,7 +263,7 @@ impl Rig {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_runtime_is_known_before_its_first_listing() {
+async fn the_status_stops_reporting_a_missing_runtime_as_soon_as_the_reconciler_is_created() {
     let dir = tempfile::tempdir().unwrap();
     let (genesis, _) = form(dir.path(), u64::MAX >> 1).await;
     assert!(genesis.is_some());
@@ -292,7 +292,7 @@ async fn the_reconciler_restarts_crashed_nodes_and_leaves_stopped_ones() {
         .await;
     let node = NodeId::numbered;
     rig.runtime
-        .end(
+        .exit_instance(
             &node(2),
             InstanceExit::Crash(CrashCause::Signal { signal: 9 }),
         )
@@ -306,7 +306,9 @@ async fn the_reconciler_restarts_crashed_nodes_and_leaves_stopped_ones() {
             == 2
     })
     .await;
-    rig.runtime.end(&node(3), InstanceExit::Clean).await;
+    rig.runtime
+        .exit_instance(&node(3), InstanceExit::Clean)
+        .await;
     let begin = Instant::now();
     loop {
         let status = rig.registry.status().await.unwrap();
@@ -318,7 +320,7 @@ async fn the_reconciler_restarts_crashed_nodes_and_leaves_stopped_ones() {
     }
     rig.runtime.fail_spawns(2);
     rig.runtime
-        .end(
+        .exit_instance(
             &node(1),
             InstanceExit::Crash(CrashCause::Signal { signal: 6 }),
         )
@@ -351,13 +353,13 @@ async fn the_reconciler_restarts_crashed_nodes_and_leaves_stopped_ones() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_kill_at_every_write_leaves_no_orphan_and_no_double() {
+async fn a_registry_crash_at_any_store_write_leaves_no_untracked_or_duplicate_node_process() {
     for fail_at in 1..16 {
         let dir = tempfile::tempdir().unwrap();
         let machine = match Rig::start(dir.path(), None, Some(fail_at)).await {
             Some(rig) => {
                 rig.until("the failed write, or all running", |rig| {
-                    rig.registry.ending().is_cancelled() || rig.runtime.running().len() == 3
+                    rig.registry.shutdown_token().is_cancelled() || rig.runtime.running().len() == 3
                 })
                 .await;
                 Some(rig.kill().await)
@@ -395,7 +397,7 @@ async fn a_cluster_that_was_stopped_node_by_node_comes_back_with_the_registry() 
         .await;
     for i in 1..=3 {
         rig.runtime
-            .end(&NodeId::numbered(i), InstanceExit::Clean)
+            .exit_instance(&NodeId::numbered(i), InstanceExit::Clean)
             .await;
     }
     let begin = Instant::now();
@@ -437,7 +439,7 @@ fn given(i: u64, ended: Option<InstanceExit>) -> ListedInstance {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_running_node_of_a_lost_store_prevents_a_genesis_before_it_calls() {
+async fn a_running_node_from_a_lost_store_prevents_a_new_genesis_even_before_it_registers() {
     let dir = tempfile::tempdir().unwrap();
     let registry = Registry::open(open_store(dir.path()), setup(dir.path(), 3)).unwrap();
     registry
@@ -461,7 +463,7 @@ async fn a_running_node_of_a_lost_store_prevents_a_genesis_before_it_calls() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn containers_that_a_compose_file_is_to_make_are_waited_for() {
+async fn the_registry_waits_for_containers_that_docker_compose_is_expected_to_create() {
     let dir = tempfile::tempdir().unwrap();
     let registry = Registry::open(open_store(dir.path()), setup(dir.path(), 3)).unwrap();
     registry
@@ -510,7 +512,7 @@ async fn containers_that_a_compose_file_is_to_make_are_waited_for() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_address_on_the_host_has_the_scheme_that_the_node_speaks() {
+async fn a_nodes_public_rpc_url_uses_the_same_scheme_as_the_url_that_it_registered() {
     let dir = tempfile::tempdir().unwrap();
     let registry = Registry::open(open_store(dir.path()), setup(dir.path(), 2)).unwrap();
     registry
@@ -546,7 +548,7 @@ async fn the_address_on_the_host_has_the_scheme_that_the_node_speaks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn instances_created_by_a_newer_store_are_left_alone() {
+async fn a_running_node_with_a_number_that_this_store_never_assigned_is_not_stopped() {
     let found = || ListedInstance {
         instance: Instance {
             node: NodeId::numbered(9),
@@ -578,7 +580,7 @@ async fn instances_created_by_a_newer_store_are_left_alone() {
 async fn steps_of_the_recovery_are_skipped_only_without_inputs_and_with_all_nodes_healthy() {
     let dir = tempfile::tempdir().unwrap();
     let registry = Registry::open(open_store(dir.path()), setup(dir.path(), 4)).unwrap();
-    let is_idle = || registry.0.outside.is_recovery_idle.load(Ordering::Relaxed);
+    let is_idle = || registry.0.unlocked.is_recovery_idle.load(Ordering::Relaxed);
     let settle = async || {
         for _ in 0..2 {
             registry.step_recovery().await.unwrap();

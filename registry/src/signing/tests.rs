@@ -19,7 +19,7 @@ fn command(dir: &Path, script: &str) -> SigningCommand {
 }
 
 #[tokio::test]
-async fn a_signature_counts_once_it_is_verified() {
+async fn a_signature_from_the_external_signer_is_accepted_only_if_it_verifies() {
     let dir = tempfile::tempdir().unwrap();
     let signature = key().sign(b"message");
     let good = command(dir.path(), &format!("cat >/dev/null; echo {signature}"));
@@ -29,7 +29,7 @@ async fn a_signature_counts_once_it_is_verified() {
 }
 
 #[tokio::test]
-async fn a_program_that_does_not_sign_is_a_fault() {
+async fn an_external_signer_that_fails_is_missing_or_prints_no_signature_gives_an_error() {
     let dir = tempfile::tempdir().unwrap();
     let code = |fault: &SigningFault| <&'static str>::from(fault);
     for (script, expected) in [
@@ -49,13 +49,14 @@ async fn a_program_that_does_not_sign_is_a_fault() {
 }
 
 #[tokio::test]
-async fn the_same_secrets_derive_from_the_program_as_from_the_key() {
+async fn an_external_signer_derives_the_same_ca_and_tokens_as_the_local_key() {
     let dir = tempfile::tempdir().unwrap();
     let [tokens, ca] = [domain::TOKEN_KEY, domain::CA_KEY].map(|message| key().sign(message));
     let script = format!("if grep -q ca-key; then echo {ca}; else echo {tokens}; fi");
     let derived = command(dir.path(), &script).derive().await.unwrap();
-    let own = Derived::of(&key());
+    let own = AuthorityDerivedKeys::of(&key());
     assert_eq!(derived.ca.hash(), own.ca.hash());
-    let reveal = |derived: &Derived| derived.tokens.token(TokenId::Issued([1; 8])).reveal();
+    let reveal =
+        |derived: &AuthorityDerivedKeys| derived.token_key.token(TokenId::Issued([1; 8])).reveal();
     assert_eq!(*reveal(&derived), *reveal(&own));
 }

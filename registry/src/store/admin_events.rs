@@ -10,7 +10,7 @@ use axolotl_registry_core::types::admin_call::{AuditKey, AuditTrailChange};
 
 use super::{
     Store, StoreError,
-    backend::{Batch, Table},
+    backend::{StoreTable, StoreWriteBatch},
     decode,
 };
 
@@ -23,10 +23,12 @@ fn key(id: u64, time: &str) -> String {
 
 /// Returns the entries from an ID on, oldest first.
 fn entries(store: &Store, from: u64) -> impl Iterator<Item = Result<Event, StoreError>> {
-    let entries = store.backend.range(Table::Meta, key(from, "").as_bytes());
+    let entries = store
+        .backend
+        .range(StoreTable::Meta, key(from, "").as_bytes());
     entries
         .take_while(|entry| !matches!(entry, Ok((key, _)) if !key.starts_with(PREFIX.as_bytes())))
-        .map(|entry| decode(Table::Meta.name(), &entry?.1))
+        .map(|entry| decode(StoreTable::Meta.name(), &entry?.1))
 }
 
 pub(super) fn load(store: &Store) -> Result<BTreeMap<AuditKey, Event>, StoreError> {
@@ -35,9 +37,9 @@ pub(super) fn load(store: &Store) -> Result<BTreeMap<AuditKey, Event>, StoreErro
         .collect()
 }
 
-pub(super) fn write(batch: &mut Batch, change: &AuditTrailChange) {
+pub(super) fn write(batch: &mut StoreWriteBatch, change: &AuditTrailChange) {
     for removed in &change.removed {
-        batch.remove(Table::Meta, key(removed.id, &removed.time));
+        batch.remove(StoreTable::Meta, key(removed.id, &removed.time));
     }
     for event in &change.written {
         batch.put_meta(&key(event.id, &event.time), event);

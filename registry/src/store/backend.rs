@@ -12,7 +12,7 @@ use super::{StoreError, encode};
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, EnumString, IntoStaticStr, VariantArray,
 )]
 #[strum(serialize_all = "snake_case")]
-pub(super) enum Table {
+pub(super) enum StoreTable {
     Meta,
     Nodes,
     Managed,
@@ -25,7 +25,7 @@ pub(super) enum Table {
     Events,
 }
 
-impl Table {
+impl StoreTable {
     pub(super) fn name(self) -> &'static str {
         self.into()
     }
@@ -39,22 +39,27 @@ pub(super) type Entries<'a> = Box<dyn DoubleEndedIterator<Item = Result<Entry, S
 /// Changes that take effect together. `None` removes a key; a later change of a key replaces an
 /// earlier one.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Batch(pub(super) BTreeMap<(Table, Vec<u8>), Option<Vec<u8>>>);
+pub(super) struct StoreWriteBatch(pub(super) BTreeMap<(StoreTable, Vec<u8>), Option<Vec<u8>>>);
 
-impl Batch {
-    pub(super) fn put<T: Serialize>(&mut self, table: Table, key: impl AsRef<[u8]>, value: &T) {
+impl StoreWriteBatch {
+    pub(super) fn put<T: Serialize>(
+        &mut self,
+        table: StoreTable,
+        key: impl AsRef<[u8]>,
+        value: &T,
+    ) {
         self.put_raw(table, key, encode(value));
     }
 
     pub(super) fn put_meta<T: Serialize>(&mut self, name: &str, value: &T) {
-        self.put(Table::Meta, name, value);
+        self.put(StoreTable::Meta, name, value);
     }
 
-    pub(super) fn put_raw(&mut self, table: Table, key: impl AsRef<[u8]>, value: Vec<u8>) {
+    pub(super) fn put_raw(&mut self, table: StoreTable, key: impl AsRef<[u8]>, value: Vec<u8>) {
         self.0.insert((table, key.as_ref().to_vec()), Some(value));
     }
 
-    pub(super) fn remove(&mut self, table: Table, key: impl AsRef<[u8]>) {
+    pub(super) fn remove(&mut self, table: StoreTable, key: impl AsRef<[u8]>) {
         self.0.insert((table, key.as_ref().to_vec()), None);
     }
 }
@@ -77,15 +82,15 @@ pub(super) trait Backend: Debug + Send + Sync {
     /// Returns whether another process can take over as the writer while this one still runs.
     fn is_shared(&self) -> bool;
 
-    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError>;
+    fn get(&self, table: StoreTable, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError>;
 
     /// Returns the entries from a key on.
-    fn range(&self, table: Table, from: &[u8]) -> Entries<'_>;
+    fn range(&self, table: StoreTable, from: &[u8]) -> Entries<'_>;
 
-    fn len(&self, table: Table) -> usize;
+    fn len(&self, table: StoreTable) -> usize;
 
     /// Applies all of a batch, or none of it. After an error the outcome is unknown.
-    fn apply(&mut self, batch: Batch, durability: Durability) -> Result<(), StoreError>;
+    fn apply(&mut self, batch: StoreWriteBatch, durability: Durability) -> Result<(), StoreError>;
 
     /// Makes all batches so far durable.
     fn sync(&self) -> Result<(), StoreError>;

@@ -18,7 +18,7 @@ use strum::VariantArray;
 
 use super::{
     APPOINTMENT, BALLOT_STATE_KEY, FORMAT, LEASE, Store, StoreError, UNFINISHED,
-    backend::{Batch, Table},
+    backend::{StoreTable, StoreWriteBatch},
     decode,
     writes::start_key,
 };
@@ -59,7 +59,7 @@ impl StoreCopy {
     /// entries of the audit trail that fit into `max_trail_bytes`.
     pub fn shortened(mut self, max_trail_bytes: usize) -> Self {
         self.trees.remove("events");
-        if let Some(meta) = self.trees.get_mut(Table::Meta.name()) {
+        if let Some(meta) = self.trees.get_mut(StoreTable::Meta.name()) {
             let prefix = hex::encode(super::admin_events::PREFIX);
             let mut trail_bytes = 0;
 
@@ -85,9 +85,9 @@ impl Store {
     /// When the store fails.
     pub fn copy(&self) -> Result<StoreCopy, StoreError> {
         let mut content = self.content()?;
-        let starts = self.all(Table::Starts, StoredRegistryStart::start)?;
+        let starts = self.all(StoreTable::Starts, StoredRegistryStart::start)?;
         if let Some(newest) = starts.into_keys().next_back() {
-            content.remove(Table::Starts, start_key(newest));
+            content.remove(StoreTable::Starts, start_key(newest));
             if let Some(ballot_state) = self.get_meta::<RecoveryBallotState>(BALLOT_STATE_KEY)? {
                 content.put_meta(BALLOT_STATE_KEY, &ballot_state.without_start(newest));
             }
@@ -118,7 +118,7 @@ impl Store {
         if store.format()?.is_some_and(|format| format != UNFINISHED) {
             return Err(StoreError::Exists {
                 location: store.backend.location(),
-                starts: store.backend.len(Table::Starts),
+                starts: store.backend.len(StoreTable::Starts),
             });
         }
 
@@ -135,17 +135,17 @@ impl Store {
     pub fn fill(&mut self, copy: &StoreCopy) -> Result<(), StoreError> {
         copy.check_format()?;
 
-        let mut content = Batch::default();
+        let mut content = StoreWriteBatch::default();
         let mut has_chain = false;
         let mut ballot_state = RecoveryBallotState::default();
         for (name, entries) in &copy.trees {
             let unknown = || StoreError::UnknownEntry { tree: name.clone() };
-            let table: Table = name.parse().map_err(|_| unknown())?;
+            let table: StoreTable = name.parse().map_err(|_| unknown())?;
             for (key, value) in entries {
                 let key = hex::decode(key).map_err(|_| unknown())?;
                 let value = value.get().as_bytes();
-                has_chain |= table == Table::Meta && key == b"genesis";
-                if table == Table::Meta && key == BALLOT_STATE_KEY.as_bytes() {
+                has_chain |= table == StoreTable::Meta && key == b"genesis";
+                if table == StoreTable::Meta && key == BALLOT_STATE_KEY.as_bytes() {
                     ballot_state = decode("meta", value)?;
                 }
                 content.put_raw(table, key, value.to_vec());
@@ -161,21 +161,21 @@ impl Store {
     }
 
     /// Returns all entries but the lease.
-    pub(super) fn content(&self) -> Result<Batch, StoreError> {
-        let mut content = Batch::default();
-        for table in Table::VARIANTS {
+    pub(super) fn content(&self) -> Result<StoreWriteBatch, StoreError> {
+        let mut content = StoreWriteBatch::default();
+        for table in StoreTable::VARIANTS {
             for entry in self.backend.range(*table, &[]) {
                 let (key, value) = entry?;
                 content.put_raw(*table, key, value);
             }
         }
-        content.remove(Table::Meta, LEASE);
+        content.remove(StoreTable::Meta, LEASE);
         Ok(content)
     }
 
     /// Replaces all entries, atomically.
-    pub(super) fn replace(&mut self, mut content: Batch) -> Result<(), StoreError> {
-        for table in Table::VARIANTS {
+    pub(super) fn replace(&mut self, mut content: StoreWriteBatch) -> Result<(), StoreError> {
+        for table in StoreTable::VARIANTS {
             for entry in self.backend.range(*table, &[]) {
                 content.0.entry((*table, entry?.0)).or_insert(None);
             }

@@ -13,9 +13,9 @@ use std::{
 
 /// The counter file. It holds the count and its bitwise complement, and is overwritten in place.
 #[derive(Debug)]
-pub(super) struct Counter(File);
+pub(super) struct WriteCounterFile(File);
 
-impl Counter {
+impl WriteCounterFile {
     /// Opens or creates the counter of the store in `dir`.
     pub(super) fn open(dir: &Path) -> io::Result<Self> {
         let file = OpenOptions::new()

@@ -6,7 +6,7 @@
 //!
 //! sled deletes a superseded blob once its log has advanced by a segment, so the successor must be
 //! durable by then. Its own flusher also compacts, which would create blobs and advance the log
-//! unnoticed. [`Syncer`] takes its place.
+//! unnoticed. [`DatabaseSyncer`] takes its place.
 
 use std::{
     collections::BTreeSet,
@@ -101,9 +101,9 @@ pub(super) fn discard_unfinished_snapshots(dir: &Path) -> io::Result<()> {
 #[derive(Debug)]
 struct DatabaseFiles {
     db: sled::Db,
-    log: File,
+    log_file: File,
     blobs_dir: PathBuf,
-    synced: SyncedFiles,
+    synced_blobs: SyncedFiles,
     is_dirty: bool,
     /// The first failure. It is permanent, because the kernel may drop the pages and let the next
     /// fsync succeed.
@@ -119,7 +119,7 @@ impl DatabaseFiles {
     }
 
     fn sync_blobs(&mut self) -> sled::Result<()> {
-        Ok(sync_new_files(&self.blobs_dir, &mut self.synced)?)
+        Ok(sync_new_files(&self.blobs_dir, &mut self.synced_blobs)?)
     }
 
     fn sync(&mut self) -> sled::Result<()> {
@@ -127,27 +127,27 @@ impl DatabaseFiles {
         // Sync the blobs before the log entries that point to them.
         self.sync_blobs()?;
         self.db.flush()?;
-        Ok(self.log.sync_all()?)
+        Ok(self.log_file.sync_all()?)
     }
 }
 
 /// Syncs a database that was opened without sled's flusher.
 #[derive(Debug)]
-pub(super) struct Syncer {
+pub(super) struct DatabaseSyncer {
     files: Arc<Mutex<DatabaseFiles>>,
     stop_sender: SyncSender<()>,
     timer_thread: Option<JoinHandle<()>>,
 }
 
-impl Syncer {
+impl DatabaseSyncer {
     pub(super) fn start(db: sled::Db, dir: &Path) -> io::Result<Self> {
         // Opening may have created the configuration file.
         sync_existing(dir)?;
         let files = Arc::new(Mutex::new(DatabaseFiles {
             db,
-            log: File::open(dir.join("db"))?,
+            log_file: File::open(dir.join("db"))?,
             blobs_dir: dir.join("blobs"),
-            synced: SyncedFiles::new(),
+            synced_blobs: SyncedFiles::new(),
             is_dirty: false,
             first_failure: None,
         }));
@@ -185,7 +185,7 @@ impl Syncer {
     }
 }
 
-impl Drop for Syncer {
+impl Drop for DatabaseSyncer {
     fn drop(&mut self) {
         // Join the timer thread, because it holds the database and thus the file lock. Both calls
         // fail only if the thread has already exited.

@@ -18,13 +18,13 @@ use tempfile::TempDir;
 
 use super::{
     StoreError,
-    backend::{Backend, Batch, Durability, Entries, Table},
-    counter::Counter,
-    durability::{self, Syncer},
+    backend::{Backend, Durability, Entries, StoreTable, StoreWriteBatch},
+    counter::WriteCounterFile,
+    durability::{self, DatabaseSyncer},
 };
 
 /// The name of both the tree and the key that hold the number of durable writes. The tree is not a
-/// [`Table`], so backups and moves leave it behind.
+/// [`StoreTable`], so backups and moves leave it behind.
 const WRITES: &str = "writes";
 /// Memory that sled may use for its cache, bytes.
 const CACHE_BYTES: u64 = 2 << 20;
@@ -34,12 +34,12 @@ const UNLOCK_TIMEOUT: Duration = Duration::from_secs(2);
 const UNLOCK_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 #[derive(Debug)]
-pub(super) struct Embedded {
+pub(super) struct EmbeddedBackend {
     path: PathBuf,
-    syncer: Syncer,
-    /// One tree per [`Table`], indexed by it, followed by the tree [`WRITES`].
+    syncer: DatabaseSyncer,
+    /// One tree per [`StoreTable`], indexed by it, followed by the tree [`WRITES`].
     trees: Vec<Tree>,
-    counter: Counter,
+    write_counter_file: WriteCounterFile,
     /// The number of durable writes according to the database.
     writes_in_database: u64,
     /// The number of durable writes according to the counter file.
@@ -48,7 +48,7 @@ pub(super) struct Embedded {
     _unlock_waiter: UnlockWaiter,
 }
 
-impl Embedded {
+impl EmbeddedBackend {
     /// Opens the database in `dir`, which is created when missing.
     pub(super) fn open(dir: &Path) -> Result<Self, StoreError> {
         let db_error = |source| StoreError::Db {
@@ -72,20 +72,22 @@ impl Embedded {
             .open()
             .map_err(db_error)?;
 
-        let trees = Table::VARIANTS
+        let trees = StoreTable::VARIANTS
             .iter()
             .map(|table| table.name())
             .chain([WRITES])
             .map(|name| db.open_tree(name));
         let trees: Vec<Tree> = trees.collect::<Result<_, _>>().map_err(db_error)?;
 
-        let writes_in_database = trees[Table::VARIANTS.len()].get(WRITES).map_err(db_error)?;
+        let writes_in_database = trees[StoreTable::VARIANTS.len()]
+            .get(WRITES)
+            .map_err(db_error)?;
         let writes_in_database = writes_in_database
             .and_then(|bytes| bytes.as_ref().try_into().ok())
             .map_or(0, u64::from_le_bytes);
 
-        let counter = Counter::open(dir).map_err(io_error)?;
-        let syncer = Syncer::start(db, dir).map_err(io_error)?;
+        let counter = WriteCounterFile::open(dir).map_err(io_error)?;
+        let syncer = DatabaseSyncer::start(db, dir).map_err(io_error)?;
         sync_parent(dir).map_err(io_error)?;
         Ok(Self {
             path: dir.to_owned(),
@@ -93,7 +95,7 @@ impl Embedded {
             trees,
             writes_in_database,
             writes_in_counter: counter.get().map_err(io_error)?,
-            counter,
+            write_counter_file: counter,
             _unlock_waiter: UnlockWaiter(File::open(dir.join("db")).map_err(io_error)?),
         })
     }
@@ -171,7 +173,7 @@ fn sync_parent(dir: &Path) -> io::Result<()> {
     }
 }
 
-impl Backend for Embedded {
+impl Backend for EmbeddedBackend {
     fn location(&self) -> String {
         self.path.display().to_string()
     }
@@ -180,27 +182,27 @@ impl Backend for Embedded {
         false
     }
 
-    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
+    fn get(&self, table: StoreTable, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
         let value = self.trees[table as usize].get(key);
         Ok(value.map_err(|e| self.error(e))?.map(|v| v.to_vec()))
     }
 
-    fn range(&self, table: Table, from: &[u8]) -> Entries<'_> {
+    fn range(&self, table: StoreTable, from: &[u8]) -> Entries<'_> {
         Box::new(self.trees[table as usize].range(from..).map(|entry| {
             let (key, value) = entry.map_err(|e| self.error(e))?;
             Ok((key.to_vec(), value.to_vec()))
         }))
     }
 
-    fn len(&self, table: Table) -> usize {
+    fn len(&self, table: StoreTable) -> usize {
         self.trees[table as usize].len()
     }
 
-    fn apply(&mut self, batch: Batch, durability: Durability) -> Result<(), StoreError> {
+    fn apply(&mut self, batch: StoreWriteBatch, durability: Durability) -> Result<(), StoreError> {
         let count = self.writes_in_database.max(self.writes_in_counter) + 1;
         let applied = self.trees.as_slice().transaction(|trees| {
             if durability == Durability::Now {
-                trees[Table::VARIANTS.len()].insert(WRITES, &count.to_le_bytes())?;
+                trees[StoreTable::VARIANTS.len()].insert(WRITES, &count.to_le_bytes())?;
             }
             for ((table, key), value) in &batch.0 {
                 let tree = &trees[*table as usize];
@@ -221,7 +223,7 @@ impl Backend for Embedded {
                 self.writes_in_counter = count;
                 self.syncer
                     .sync()
-                    .and_then(|()| Ok(self.counter.set(count)?))
+                    .and_then(|()| Ok(self.write_counter_file.set(count)?))
             }
             (Ok(()), Durability::Soon) => self.syncer.sync_soon(),
         };

@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 
 use super::{
     FORMAT, Store, StoreError,
-    backend::{Batch, Table},
+    backend::{StoreTable, StoreWriteBatch},
     decode, encode,
 };
 
@@ -24,15 +24,15 @@ type Fields = Map<String, Value>;
 
 /// Migrates a store of [`FIRST_FORMAT`]. Writes nothing unless every record converts.
 pub(super) fn migrate(store: &mut Store) -> Result<(), StoreError> {
-    let managed = store.backend.range(Table::Managed, &[]);
+    let managed = store.backend.range(StoreTable::Managed, &[]);
     let managed: Vec<_> = managed.collect::<Result<_, _>>()?;
     let is_managed = |label: &str| managed.iter().any(|(key, _)| key == label.as_bytes());
 
-    let mut batch = Batch::default();
-    convert_table::<NodeRecord>(store, Table::Nodes, &mut batch, |fields| {
+    let mut batch = StoreWriteBatch::default();
+    convert_table::<NodeRecord>(store, StoreTable::Nodes, &mut batch, |fields| {
         convert_node(fields, is_managed);
     })?;
-    convert_table::<StoredManagedNode>(store, Table::Managed, &mut batch, convert_managed)?;
+    convert_table::<StoredManagedNode>(store, StoreTable::Managed, &mut batch, convert_managed)?;
     batch.put_meta("format", &FORMAT);
     store.commit(batch)?;
     tracing::info!(from = FIRST_FORMAT, to = FORMAT, "migrated the store");
@@ -41,8 +41,8 @@ pub(super) fn migrate(store: &mut Store) -> Result<(), StoreError> {
 
 fn convert_table<T: Serialize + DeserializeOwned>(
     store: &Store,
-    table: Table,
-    batch: &mut Batch,
+    table: StoreTable,
+    batch: &mut StoreWriteBatch,
     convert: impl Fn(&mut Fields),
 ) -> Result<(), StoreError> {
     for entry in store.backend.range(table, &[]) {

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Store, StoreError,
-    backend::{Batch, Table},
+    backend::{StoreTable, StoreWriteBatch},
     decode,
 };
 
@@ -70,11 +70,11 @@ pub(super) fn key(number: Epoch) -> [u8; 8] {
 }
 
 /// Adds a record to a batch. `in_force` is the epoch in force once the batch is written.
-pub(super) fn put(batch: &mut Batch, signed: &SignedRecord, in_force: Epoch) {
+pub(super) fn put(batch: &mut StoreWriteBatch, signed: &SignedRecord, in_force: Epoch) {
     let number = signed.record.number;
     let is_hidden = signed.record.enables_motions() && number != in_force;
     batch.put(
-        Table::Records,
+        StoreTable::Records,
         key(number),
         &StoredRecord::new(signed, is_hidden),
     );
@@ -82,14 +82,14 @@ pub(super) fn put(batch: &mut Batch, signed: &SignedRecord, in_force: Epoch) {
 
 /// Replaces a stored record by a copy with more signatures, and keeps it hidden if it was.
 pub(super) fn update(
-    batch: &mut Batch,
+    batch: &mut StoreWriteBatch,
     store: &Store,
     signed: &SignedRecord,
 ) -> Result<(), StoreError> {
     let number = signed.record.number;
     let is_hidden = hidden_record(store, number)?.is_some();
     batch.put(
-        Table::Records,
+        StoreTable::Records,
         key(number),
         &StoredRecord::new(signed, is_hidden),
     );
@@ -98,7 +98,11 @@ pub(super) fn update(
 
 /// Replaces the stand-in of the record `in_force`, if it has one. Older releases then refuse the
 /// store, instead of misreading its records.
-pub(super) fn reveal(batch: &mut Batch, store: &Store, in_force: Epoch) -> Result<(), StoreError> {
+pub(super) fn reveal(
+    batch: &mut StoreWriteBatch,
+    store: &Store,
+    in_force: Epoch,
+) -> Result<(), StoreError> {
     if let Some(signed) = hidden_record(store, in_force)? {
         put(batch, &signed, in_force);
     }
@@ -106,7 +110,7 @@ pub(super) fn reveal(batch: &mut Batch, store: &Store, in_force: Epoch) -> Resul
 }
 
 fn hidden_record(store: &Store, number: Epoch) -> Result<Option<SignedRecord>, StoreError> {
-    let Some(bytes) = store.backend.get(Table::Records, &key(number))? else {
+    let Some(bytes) = store.backend.get(StoreTable::Records, &key(number))? else {
         return Ok(None);
     };
     Ok(decode::<StoredRecord>("records", &bytes)?.hidden_record)

@@ -13,7 +13,7 @@ use axolotl_registry_core::{kernel::failover::StoreRollbackWitness, stored::Stor
 
 use super::{
     APPOINTMENT, LEASE, Store, StoreError,
-    backend::{Batch, Table},
+    backend::{StoreTable, StoreWriteBatch},
 };
 
 /// Key in `meta` of the authority keys that were replaced. Earlier releases ignore it.
@@ -63,7 +63,7 @@ pub enum RotationError {
 
 /// What a registry's data directory holds before the rotation.
 #[derive(Debug, Default)]
-pub struct Installed {
+pub struct InstalledAuthority {
     /// The key in its key file.
     pub key: Option<PublicKey>,
     /// The appointment in its file.
@@ -78,21 +78,21 @@ pub struct Installed {
 pub fn rotate(
     store: &mut Store,
     new: &Appointment,
-    installed: &Installed,
+    installed: &InstalledAuthority,
     witness: &StoreRollbackWitness,
 ) -> Result<bool, RotationError> {
     let Some(mut batch) = prepare(store, new, installed)? else {
         return Ok(false);
     };
     if !witness.trusts_lease() {
-        batch.remove(Table::Meta, LEASE);
+        batch.remove(StoreTable::Meta, LEASE);
     }
     store.commit(batch)?;
     Ok(true)
 }
 
 /// Returns whether [`rotate`] has nothing left to do. It only reads.
-pub fn is_done(store: &Store, new: &Appointment, installed: &Installed) -> bool {
+pub fn is_done(store: &Store, new: &Appointment, installed: &InstalledAuthority) -> bool {
     matches!(prepare(store, new, installed), Ok(None))
 }
 
@@ -100,8 +100,8 @@ pub fn is_done(store: &Store, new: &Appointment, installed: &Installed) -> bool 
 fn prepare(
     store: &Store,
     new: &Appointment,
-    installed: &Installed,
-) -> Result<Option<Batch>, RotationError> {
+    installed: &InstalledAuthority,
+) -> Result<Option<StoreWriteBatch>, RotationError> {
     store.check_usable()?;
     let stored = store.load()?;
     let genesis = stored.genesis.as_ref().ok_or(RotationError::NoChain)?;
@@ -183,8 +183,12 @@ fn check_no_change_in_progress(stored: &StoreContents) -> Result<(), RotationErr
         .map_or(Ok(()), |epoch| Err(RotationError::Pending(epoch)))
 }
 
-fn changes(stored: &StoreContents, new: &Appointment, retired: &BTreeSet<PublicKey>) -> Batch {
-    let mut batch = Batch::default();
+fn changes(
+    stored: &StoreContents,
+    new: &Appointment,
+    retired: &BTreeSet<PublicKey>,
+) -> StoreWriteBatch {
+    let mut batch = StoreWriteBatch::default();
     batch.put_meta("authority", &new.authority_key);
     batch.put_meta(APPOINTMENT, new);
     batch.put_meta(RETIRED, retired);
@@ -196,7 +200,7 @@ fn changes(stored: &StoreContents, new: &Appointment, retired: &BTreeSet<PublicK
         .values()
         .filter(|token| token.used_by.is_none())
     {
-        batch.remove(Table::Tokens, unused.id.to_string());
+        batch.remove(StoreTable::Tokens, unused.id.to_string());
     }
     batch
 }

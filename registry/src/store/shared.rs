@@ -19,14 +19,14 @@ use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
 use self::layout::{Changes, JOURNAL, TABLES, Tables};
-pub use self::writer::Writer;
+pub use self::writer::EtcdTermWriter;
 use super::{
     StoreError,
-    backend::{Backend, Batch, Durability, Entries, Table},
+    backend::{Backend, Durability, Entries, StoreTable, StoreWriteBatch},
     check_format, decode,
 };
 use crate::{
-    etcd::{Etcd, KeyValue, LeaseId, Op},
+    etcd::{Etcd, EtcdOperation, KeyValue, LeaseId},
     service::wall_ms,
 };
 
@@ -52,7 +52,7 @@ impl Head {
     /// Returns the head and the revision of the last write, or defaults if there is no store.
     pub(crate) fn read(found: &[KeyValue]) -> Result<(Self, Revision), StoreError> {
         match found.first() {
-            Some(head) => Ok((decode(HEAD, &head.value)?, head.modified)),
+            Some(head) => Ok((decode(HEAD, &head.value)?, head.mod_revision)),
             None => Ok((Self::default(), 0)),
         }
     }
@@ -78,10 +78,10 @@ pub struct SharedTables {
     etcd: Etcd,
     head: Head,
     position: StorePosition,
-    mirror: Tables,
+    in_memory_tables: Tables,
     /// Committed changes that are only in the journal.
     unapplied_changes: Changes,
-    writer: Option<Writer>,
+    writer: Option<EtcdTermWriter>,
     /// Whether each batch starts a new history.
     starts_new_history: bool,
     /// Transactions left before a test interrupts the writer.
@@ -99,7 +99,11 @@ impl SharedTables {
     }
 
     async fn read(etcd: &Etcd) -> Result<Self, StoreError> {
-        let reads = [Op::get(HEAD), Op::list(TABLES), Op::list(JOURNAL)];
+        let reads = [
+            EtcdOperation::get(HEAD),
+            EtcdOperation::list(TABLES),
+            EtcdOperation::list(JOURNAL),
+        ];
         let (cluster, [head, tables, journal]) = etcd.read_large(reads).await?;
         let (head, last_write) = Head::read(&head)?;
         let unapplied_changes = if head.journal {
@@ -112,7 +116,7 @@ impl SharedTables {
             etcd: etcd.clone(),
             head,
             position: head.position(cluster, last_write),
-            mirror: layout::assemble(tables, &unapplied_changes)?,
+            in_memory_tables: layout::assemble(tables, &unapplied_changes)?,
             unapplied_changes,
             writer: None,
             starts_new_history: false,
@@ -128,7 +132,7 @@ impl SharedTables {
 
     /// Makes the tables writable for a term.
     #[must_use]
-    pub fn written_by(self, writer: Writer) -> Self {
+    pub fn written_by(self, writer: EtcdTermWriter) -> Self {
         Self {
             writer: Some(writer),
             ..self
@@ -152,7 +156,7 @@ impl SharedTables {
         self
     }
 
-    fn commit(&mut self, ops: Vec<Op>) -> Result<(), StoreError> {
+    fn commit(&mut self, ops: Vec<EtcdOperation>) -> Result<(), StoreError> {
         #[cfg(test)]
         if let Some(remaining) = &mut self.transactions_until_failure {
             *remaining = remaining.checked_sub(1).ok_or(StoreError::Deposed)?;
@@ -178,12 +182,12 @@ impl SharedTables {
 
         self.head.journal = false;
         self.unapplied_changes.clear();
-        self.commit(vec![Op::delete_all(JOURNAL)])
+        self.commit(vec![EtcdOperation::delete_all(JOURNAL)])
     }
 
     /// Returns the head after a batch.
-    fn head_after(&self, batch: &Batch) -> Result<Head, StoreError> {
-        let change = |name: &str| batch.0.get(&(Table::Meta, name.as_bytes().to_vec()));
+    fn head_after(&self, batch: &StoreWriteBatch) -> Result<Head, StoreError> {
+        let change = |name: &str| batch.0.get(&(StoreTable::Meta, name.as_bytes().to_vec()));
         let mut head = self.head;
         head.changes += u64::from(!batch.0.is_empty());
         if self.starts_new_history {
@@ -198,8 +202,8 @@ impl SharedTables {
         Ok(head)
     }
 
-    fn value(&self, table: Table, key: &[u8]) -> Option<&Vec<u8>> {
-        self.mirror.get(&table)?.get(key)
+    fn value(&self, table: StoreTable, key: &[u8]) -> Option<&Vec<u8>> {
+        self.in_memory_tables.get(&table)?.get(key)
     }
 }
 
@@ -212,22 +216,22 @@ impl Backend for SharedTables {
         true
     }
 
-    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
+    fn get(&self, table: StoreTable, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
         Ok(self.value(table, key).cloned())
     }
 
-    fn range(&self, table: Table, from: &[u8]) -> Entries<'_> {
-        let entries = self.mirror.get(&table);
+    fn range(&self, table: StoreTable, from: &[u8]) -> Entries<'_> {
+        let entries = self.in_memory_tables.get(&table);
         let entries = entries.map(|entries| entries.range(from.to_vec()..));
         let entries = entries.into_iter().flatten();
         Box::new(entries.map(|(key, value)| Ok((key.clone(), value.clone()))))
     }
 
-    fn len(&self, table: Table) -> usize {
-        self.mirror.get(&table).map_or(0, BTreeMap::len)
+    fn len(&self, table: StoreTable) -> usize {
+        self.in_memory_tables.get(&table).map_or(0, BTreeMap::len)
     }
 
-    fn apply(&mut self, batch: Batch, _: Durability) -> Result<(), StoreError> {
+    fn apply(&mut self, batch: StoreWriteBatch, _: Durability) -> Result<(), StoreError> {
         self.finish_journal()?;
         let head = self.head_after(&batch)?;
         let changes = layout::changes(&batch, |table, key| self.value(table, key).map(Vec::len));
@@ -238,7 +242,7 @@ impl Backend for SharedTables {
             self.commit(direct_transactions.pop().unwrap_or_default())?;
         } else {
             // Clear the journal first, because an earlier term may have left part of a batch in it.
-            self.commit(vec![Op::delete_all(JOURNAL)])?;
+            self.commit(vec![EtcdOperation::delete_all(JOURNAL)])?;
             for ops in layout::transactions(layout::staging(&changes)) {
                 self.commit(ops)?;
             }
@@ -253,7 +257,7 @@ impl Backend for SharedTables {
         }
 
         for ((table, key), value) in batch.0 {
-            let entries = self.mirror.entry(table).or_default();
+            let entries = self.in_memory_tables.entry(table).or_default();
             match value {
                 Some(value) => entries.insert(key, value),
                 None => entries.remove(&key),

@@ -52,7 +52,7 @@ fn begin_start(store: &mut Store, id: StartId, at_ms: u64) -> StoredRegistryStar
 }
 
 #[test]
-fn release_0_6_can_read_the_records_until_the_oldest_release_has_risen() {
+fn release_0_6_can_read_epoch_records_until_the_chain_requires_a_newer_release() {
     let chain = ChainRef {
         id: ChainId(7),
         genesis_hash: Hash([7; 32]),
@@ -85,14 +85,16 @@ fn release_0_6_can_read_the_records_until_the_oldest_release_has_risen() {
         assert_eq!(store.load().unwrap().epoch_records[&Epoch(1)], signed);
 
         // Release 0.6 reads the value as a bare record, and fails on the name of the parameter.
-        let value = store.backend.get(Table::Records, &records::key(Epoch(1)));
+        let value = store
+            .backend
+            .get(StoreTable::Records, &records::key(Epoch(1)));
         let bare: SignedRecord = decode("records", &value.unwrap().unwrap()).unwrap();
         assert_eq!(bare.record.enables_motions(), is_in_force, "{write:?}");
     }
 }
 
 #[test]
-fn a_creation_that_was_cut_short_starts_over() {
+fn a_store_whose_creation_was_interrupted_opens_as_an_empty_store() {
     let whole = tempfile::tempdir().unwrap();
     drop(Store::open(whole.path()).unwrap());
     let settings = std::fs::read(whole.path().join("conf")).unwrap();
@@ -106,7 +108,7 @@ fn a_creation_that_was_cut_short_starts_over() {
 }
 
 #[test]
-fn an_opening_that_was_cut_short_loses_nothing() {
+fn a_store_whose_opening_was_interrupted_loses_no_data() {
     let dir = tempfile::tempdir().unwrap();
     let unfinished = dir.path().join("snap.00000000FFFFFFFF.generating");
     for (starts, length) in [0, 9, 100, 0].into_iter().enumerate() {
@@ -121,7 +123,7 @@ fn an_opening_that_was_cut_short_loses_nothing() {
 }
 
 #[test]
-fn starts_count_up_and_a_second_process_is_refused() {
+fn the_registry_start_counter_increases_and_the_store_cannot_be_opened_twice() {
     let dir = tempfile::tempdir().unwrap();
     for expected in 1..=3 {
         let mut store = Store::open(dir.path()).unwrap();
@@ -138,7 +140,7 @@ fn starts_count_up_and_a_second_process_is_refused() {
 }
 
 #[test]
-fn the_authority_is_written_once() {
+fn the_stored_authority_key_cannot_be_overwritten() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = Store::open(dir.path()).unwrap();
     let (one, two) = (PublicKey([1; 32]), PublicKey([2; 32]));
@@ -153,7 +155,7 @@ fn the_authority_is_written_once() {
 }
 
 #[test]
-fn another_format_is_refused() {
+fn a_store_with_an_unknown_format_version_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = Store::open(dir.path()).unwrap();
     store.put_meta("format", &99u32).unwrap();
@@ -184,7 +186,7 @@ fn ledger(ballot: Ballot) -> RecoveryBallotState {
 }
 
 #[test]
-fn a_recovery_record_is_written_once_and_under_the_newest_ballot_only() {
+fn a_recovery_record_is_written_once_and_only_by_the_newest_recovery_attempt() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = Store::open(dir.path()).unwrap();
     let chain = ChainRef {
@@ -248,7 +250,7 @@ fn a_recovery_record_is_written_once_and_under_the_newest_ballot_only() {
 }
 
 #[test]
-fn a_takeover_adds_foreign_starts_and_keeps_the_stores_own() {
+fn a_takeover_adds_another_registrys_start_records_and_keeps_the_stores_own() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = Store::open(dir.path()).unwrap();
     let own = begin_start(&mut store, StartId([1; 16]), 5).start();

@@ -12,7 +12,7 @@
 
 use axolotl_common::crypto::random_bytes;
 
-use super::{FORMAT, MOVED, Store, StoreError, UNFINISHED, backend::Batch, migration};
+use super::{FORMAT, MOVED, Store, StoreError, UNFINISHED, backend::StoreWriteBatch, migration};
 
 /// Key in `meta` of the id of the last move.
 const MOVE_ID: &str = "move_id";
@@ -34,13 +34,13 @@ pub fn transfer(source: &mut Store, target: &mut Store) -> Result<(), StoreError
 
         // Steps 1 and 2: copy the content, and then disable the source.
         let id = hex::encode(random_bytes::<16>());
-        let with_format_and_id = |mut batch: Batch, format: u32| {
+        let with_format_and_id = |mut batch: StoreWriteBatch, format: u32| {
             batch.put_meta("format", &format);
             batch.put_meta(MOVE_ID, &id);
             batch
         };
         target.replace(with_format_and_id(source.content()?, UNFINISHED))?;
-        source.commit(with_format_and_id(Batch::default(), MOVED))?;
+        source.commit(with_format_and_id(StoreWriteBatch::default(), MOVED))?;
     }
 
     // Step 3: enable the target. If the source was moved elsewhere, fail with its error instead.

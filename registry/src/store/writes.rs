@@ -8,58 +8,62 @@ use axolotl_registry_core::{
 
 use super::{
     BALLOT_STATE_KEY, EPOCH_END_PREFIX, Store, StoreError, admin_events,
-    backend::{Batch, Table},
+    backend::{StoreTable, StoreWriteBatch},
     decode, records,
 };
 
 /// Returns the changes that a write makes to the store.
-pub(super) fn batch_for(write: &StoreWrite, store: &Store) -> Result<Batch, StoreError> {
-    let mut batch = Batch::default();
+pub(super) fn batch_for(write: &StoreWrite, store: &Store) -> Result<StoreWriteBatch, StoreError> {
+    let mut batch = StoreWriteBatch::default();
     let ensure_absent = |table, key: &[u8], name| match store.backend.get(table, key)? {
         Some(_) => Err(StoreError::from(StoreWriteRefusal::WrittenOnce(name))),
         None => Ok(()),
     };
     match write {
-        StoreWrite::Start(start) => batch.put(Table::Starts, start_key(start.start()), start),
+        StoreWrite::Start(start) => batch.put(StoreTable::Starts, start_key(start.start()), start),
         StoreWrite::Authority(key) => {
-            ensure_absent(Table::Meta, b"authority", "authority")?;
+            ensure_absent(StoreTable::Meta, b"authority", "authority")?;
             batch.put_meta("authority", key);
         }
         StoreWrite::Genesis(genesis) => {
-            ensure_absent(Table::Meta, b"genesis", "genesis")?;
+            ensure_absent(StoreTable::Meta, b"genesis", "genesis")?;
             batch.put_meta("genesis", genesis);
         }
         StoreWrite::ForeignGenesis(hash) => batch.put_meta("foreign_genesis", hash),
         StoreWrite::Shutdown(shutdown) => batch.put_meta("shutdown", shutdown),
         StoreWrite::Nodes(records) => {
             for record in records {
-                batch.put(Table::Nodes, record.label.as_str(), record);
+                batch.put(StoreTable::Nodes, record.label.as_str(), record);
             }
         }
         StoreWrite::ManagedNodes(records) => {
             for record in records {
-                batch.put(Table::Managed, record.label.as_str(), record);
+                batch.put(StoreTable::Managed, record.label.as_str(), record);
             }
         }
         StoreWrite::ForgetNode {
             managed_node_label: managed,
             node,
         } => {
-            batch.remove(Table::Managed, managed.as_str());
+            batch.remove(StoreTable::Managed, managed.as_str());
             if let Some(node) = node {
-                batch.remove(Table::Nodes, node.as_str());
+                batch.remove(StoreTable::Nodes, node.as_str());
             }
         }
-        StoreWrite::RetainedData(data) => batch.put(Table::Kept, data.node.as_str(), data),
-        StoreWrite::DataErased(node) => batch.remove(Table::Kept, node.as_str()),
+        StoreWrite::RetainedData(data) => batch.put(StoreTable::Kept, data.node.as_str(), data),
+        StoreWrite::DataErased(node) => batch.remove(StoreTable::Kept, node.as_str()),
         StoreWrite::Equivocation(found) => {
-            batch.put(Table::Equivocations, found.evidence.validator().0, found);
+            batch.put(
+                StoreTable::Equivocations,
+                found.evidence.validator().0,
+                found,
+            );
         }
         StoreWrite::LostVotesSwap(swap) => batch.put_meta("swap", swap),
         StoreWrite::HighestNumber(number) => batch.put_meta("highest_number", number),
         StoreWrite::JoinToken(id) => batch.put_meta("join_token", id),
-        StoreWrite::Token(token) => batch.put(Table::Tokens, token.id.to_string(), token),
-        StoreWrite::RevokeToken(id) => batch.remove(Table::Tokens, id.to_string()),
+        StoreWrite::Token(token) => batch.put(StoreTable::Tokens, token.id.to_string(), token),
+        StoreWrite::RevokeToken(id) => batch.remove(StoreTable::Tokens, id.to_string()),
         StoreWrite::ValidatorTarget(target) => batch.put_meta("target", target),
         StoreWrite::SeenReleases(seen) => batch.put_meta("seen_releases", seen),
         StoreWrite::HistoryFloor(floor) => batch.put_meta("floor", floor),
@@ -74,14 +78,14 @@ pub(super) fn batch_for(write: &StoreWrite, store: &Store) -> Result<Batch, Stor
         StoreWrite::Backup(backup) => batch.put_meta("backup", backup),
         StoreWrite::Upgrade(upgrade) => batch.put_meta("upgrade", upgrade),
         StoreWrite::Maintenance(Some(reservation)) => batch.put_meta("maintenance", reservation),
-        StoreWrite::Maintenance(None) => batch.remove(Table::Meta, "maintenance"),
+        StoreWrite::Maintenance(None) => batch.remove(StoreTable::Meta, "maintenance"),
         StoreWrite::Epoch(epoch) => {
             records::reveal(&mut batch, store, epoch.in_force)?;
             batch.put_meta("epoch", epoch);
         }
         StoreWrite::Record { signed, epoch } => {
             ensure_absent(
-                Table::Records,
+                StoreTable::Records,
                 &records::key(signed.record.number),
                 "records",
             )?;
@@ -103,7 +107,7 @@ pub(super) fn batch_for(write: &StoreWrite, store: &Store) -> Result<Batch, Stor
                 return Err(StoreWriteRefusal::OldBallot(*ballot).into());
             }
             ensure_absent(
-                Table::Records,
+                StoreTable::Records,
                 &records::key(signed.record.number),
                 "records",
             )?;
@@ -114,14 +118,14 @@ pub(super) fn batch_for(write: &StoreWrite, store: &Store) -> Result<Batch, Stor
         StoreWrite::Signature(signed) => records::update(&mut batch, store, signed)?,
         StoreWrite::BallotState(ballot_state) => batch.put_meta(BALLOT_STATE_KEY, ballot_state),
         StoreWrite::Statement(signed) => {
-            batch.put(Table::Statements, signed.statement.author.0, signed);
+            batch.put(StoreTable::Statements, signed.statement.author.0, signed);
         }
         StoreWrite::TakeOver {
             new_registry_starts: starts,
             ballot_state,
         } => {
             for start in starts {
-                batch.put(Table::Starts, start_key(start.start()), start);
+                batch.put(StoreTable::Starts, start_key(start.start()), start);
             }
             batch.put_meta(BALLOT_STATE_KEY, ballot_state);
         }
@@ -136,7 +140,7 @@ pub(super) fn matters_to_restore(write: &StoreWrite, store: &Store) -> bool {
     let differs_beyond_measurements = |new: &NodeRecord| {
         let bytes = store
             .backend
-            .get(Table::Nodes, new.label.as_str().as_bytes());
+            .get(StoreTable::Nodes, new.label.as_str().as_bytes());
         let old = bytes
             .ok()
             .flatten()

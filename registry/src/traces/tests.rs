@@ -64,13 +64,16 @@ fn a_replacement_is_one_trace() {
         (span.stage, start.as_secs(), end.as_secs())
     });
     let expected = [
-        (Stage::Runtime, 11, 13),
-        (Stage::Join, 10, 18),
-        (Stage::Epoch, 15, 18),
+        (TraceStage::Runtime, 11, 13),
+        (TraceStage::Join, 10, 18),
+        (TraceStage::Epoch, 15, 18),
     ];
     assert_eq!(found.collect::<Vec<_>>(), expected);
     let trace = NodeId::numbered(5).join_trace(&genesis).0;
-    assert!(spans.iter().all(|span| span.trace == trace), "{spans:?}");
+    assert!(
+        spans.iter().all(|span| span.trace_hash == trace),
+        "{spans:?}"
+    );
     for (name, value) in [("axolotl.replaces", "node2"), ("axolotl.event", "10")] {
         let expected = (name, value.to_owned());
         assert!(spans[1].attributes.contains(&expected), "{spans:?}");

@@ -75,7 +75,7 @@ pub(crate) fn refusals() -> Vec<Notice> {
         CallRefusal::NothingKept { node: node.clone() },
         CallRefusal::DataNeeded {
             node: node.clone(),
-            why: KeptFor::OpenRecovery,
+            why: RetentionReason::OpenRecovery,
         },
         CallRefusal::Quorum {
             label: node,

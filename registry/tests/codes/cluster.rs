@@ -162,19 +162,19 @@ pub(crate) fn waiting() -> Vec<Notice> {
 
 pub(crate) fn data_steps() -> Vec<Notice> {
     notices([
-        DataStep::KeyDestroyed { node: node(3) },
-        DataStep::DataRemoved { node: node(3) },
-        DataStep::DataReleased { node: node(3) },
+        KeptDataEvent::KeyDestroyed { node: node(3) },
+        KeptDataEvent::DataRemoved { node: node(3) },
+        KeptDataEvent::DataReleased { node: node(3) },
     ])
 }
 
 pub(crate) fn kept_for() -> Vec<Notice> {
     notices([
-        KeptFor::LastArchive,
-        KeptFor::OpenRecovery,
-        KeptFor::FirstBlock,
-        KeptFor::OpenConflict { node: node(2) },
-        KeptFor::FewCopies { have: 1, needed: 2 },
+        RetentionReason::LastArchive,
+        RetentionReason::OpenRecovery,
+        RetentionReason::FirstBlock,
+        RetentionReason::OpenConflict { node: node(2) },
+        RetentionReason::FewCopies { have: 1, needed: 2 },
     ])
 }
 

@@ -9,7 +9,7 @@ use axolotl_common::{
 use axolotl_registry::{
     alerts::{
         book::AlertBook,
-        message::{Format, body},
+        message::{AlertFormat, body},
     },
     metrics::Metrics,
 };
@@ -87,7 +87,7 @@ fn status_with(sample: &Notice) -> StatusResponse {
 }
 
 #[test]
-fn webhook_rules_and_check_agree_on_every_code() {
+fn webhook_alerts_prometheus_rules_and_the_status_check_agree_on_every_health_code() {
     let rules = fs::read_to_string("../docker/monitoring/rules.yml").unwrap();
     let runbooks = fs::read_to_string("../docs/runbooks.md").unwrap();
     let (mut codes, mut selectors) = (BTreeSet::new(), BTreeSet::new());
@@ -119,7 +119,7 @@ fn webhook_rules_and_check_agree_on_every_code() {
             continue;
         };
         let (at, sent) = sent.expect(code);
-        let sent: Value = serde_json::from_slice(&body(Format::Json, "", "", &sent)).unwrap();
+        let sent: Value = serde_json::from_slice(&body(AlertFormat::Json, "", "", &sent)).unwrap();
         assert_eq!(
             (at, sent["severity"].as_str()),
             (delay, Some(severity)),
@@ -172,7 +172,7 @@ fn webhook_rules_and_check_agree_on_every_code() {
 }
 
 #[test]
-fn every_condition_of_nodes_has_a_rule_for_members_and_a_runbook() {
+fn every_node_fault_that_alerts_has_a_prometheus_rule_for_node_operators_and_a_runbook() {
     let rules = fs::read_to_string("../docker/monitoring/member-rules.yml").unwrap();
     let of_registry = fs::read_to_string("../docker/monitoring/rules.yml").unwrap();
     let runbooks = fs::read_to_string("../docs/member-monitoring.md").unwrap();
@@ -212,7 +212,7 @@ fn every_condition_of_nodes_has_a_rule_for_members_and_a_runbook() {
 }
 
 #[test]
-fn advice_fits_the_platform() {
+fn advice_messages_name_no_command_of_another_deployment_platform() {
     let local = ["axolotl down", "axolotl up`", "axolotl restore", "docker"];
     for (platform, foreign) in [
         (Platform::Processes, vec!["kubectl", "docker"]),

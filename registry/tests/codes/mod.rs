@@ -20,13 +20,14 @@ use axolotl_common::{
 };
 use axolotl_registry::{http::RequestFault, signing::SigningFault};
 use axolotl_registry_core::{
-    BackupWarning, DiskWarning, GenesisWaitReason, HistoryWarning, StallReportAnswer, Warning,
+    BackupWarning, DiskWarning, GenesisWaitReason, HistoryWarning, OperatorWarning,
+    StallReportAnswer,
     cluster_event::ClusterEvent,
     features::{
-        health::{conditions::ChainFault, readiness::Risk},
-        history::types::{DataStep, KeptFor},
+        health::{conditions::ChainFault, readiness::HealingRisk},
+        history::types::{KeptDataEvent, RetentionReason},
         scaling::types::{LoadTarget, ObserverEvent},
-        upgrades::types::{Hold, Setback, UpgradeEvent},
+        upgrades::types::{Setback, UpgradeEvent, UpgradeWaitReason},
     },
     instance::CrashCause,
     kernel::recovery::{NodeObjection, RecoveryAdvice, RecoveryBlocker, RecoverySummary},
@@ -163,8 +164,8 @@ fn tables() -> Vec<Table> {
         table(
             "Warnings",
             "`warnings` in `GET /status`, beside what keeps the registry from doing its job.",
-            Warning::VARIANTS,
-            samples(Warning::declarations(PLATFORM)),
+            OperatorWarning::VARIANTS,
+            samples(OperatorWarning::declarations(PLATFORM)),
         ),
         table(
             "Faults of the chain",
@@ -278,7 +279,7 @@ fn tables() -> Vec<Table> {
         table(
             "What an upgrade waits for",
             "`plan` in `GET /status`.",
-            Hold::VARIANTS,
+            UpgradeWaitReason::VARIANTS,
             holds(),
         ),
         table(
@@ -296,13 +297,13 @@ fn tables() -> Vec<Table> {
         table(
             "Data of removed nodes",
             "`code` in `GET /events`, too.",
-            DataStep::VARIANTS,
+            KeptDataEvent::VARIANTS,
             data_steps(),
         ),
         table(
             "Why data of a removed node is kept",
             "`held_by` under `kept_data` in `GET /status`, beside its time; `why` in the data of `data_needed`.",
-            KeptFor::VARIANTS,
+            RetentionReason::VARIANTS,
             kept_for(),
         ),
         table(

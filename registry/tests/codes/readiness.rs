@@ -45,17 +45,22 @@ pub(super) fn inhibitors() -> Table {
 
 pub(super) fn risks() -> Table {
     let samples = notices([
-        Risk::SeatsUnfilled { seats: 1 },
-        Risk::RegistryLost,
-        Risk::StoreQuorumLost,
-        Risk::RegistryZoneUnknown,
-        Risk::StoreZoneUnknown,
-        Risk::FullCopiesLost,
+        HealingRisk::SeatsUnfilled { seats: 1 },
+        HealingRisk::RegistryLost,
+        HealingRisk::StoreQuorumLost,
+        HealingRisk::RegistryZoneUnknown,
+        HealingRisk::StoreZoneUnknown,
+        HealingRisk::FullCopiesLost,
     ]);
     let about = "`reasons` of a zone and of `readiness.losses` in `GET /status`, beside refusals and the summaries of a recovery.";
     Table {
         others: &["refused", "recovery"],
-        ..table("What a failure would lack", about, Risk::VARIANTS, samples)
+        ..table(
+            "What a failure would lack",
+            about,
+            HealingRisk::VARIANTS,
+            samples,
+        )
     }
 }
 

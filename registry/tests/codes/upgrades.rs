@@ -2,14 +2,14 @@ use super::*;
 
 pub(crate) fn holds() -> Vec<Notice> {
     notices([
-        Hold::UpgradeTurn { node: node(4) },
-        Hold::UpgradeNeedsValidator {
+        UpgradeWaitReason::UpgradeTurn { node: node(4) },
+        UpgradeWaitReason::UpgradeNeedsValidator {
             node: node(4),
             validator: node(2),
         },
-        Hold::UpgradeNeedsCalm { node: node(4) },
-        Hold::UpgradeNeedsBlocks,
-        Hold::UpgradeStopsChain {
+        UpgradeWaitReason::UpgradeNeedsCalm { node: node(4) },
+        UpgradeWaitReason::UpgradeNeedsBlocks,
+        UpgradeWaitReason::UpgradeStopsChain {
             node: node(3),
             lack: QuorumShortfall::Restart {
                 voting_during_restart: 2,

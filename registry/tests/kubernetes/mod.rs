@@ -22,25 +22,25 @@ use tokio::{sync::mpsc, time::timeout};
 
 fn options(address: std::net::SocketAddr) -> KubernetesOptions {
     KubernetesOptions {
-        api: Some(format!("http://{address}")),
+        unauthenticated_api_url: Some(format!("http://{address}")),
         namespace: None,
-        image: "axolotl-node".to_owned(),
+        node_image: "axolotl-node".to_owned(),
         storage_class: None,
-        storage_size: "1Gi".to_owned(),
-        storage_limit: None,
-        access_mode: "ReadWriteOnce".to_owned(),
-        memory: "512Mi".to_owned(),
-        cpus: None,
-        ipv6: false,
-        assigned_user_ids: false,
-        prefix: "t-".to_owned(),
+        volume_size: "1Gi".to_owned(),
+        volume_expansion_limit_bytes: None,
+        volume_access_mode: "ReadWriteOnce".to_owned(),
+        pod_memory: "512Mi".to_owned(),
+        cpu_limit: None,
+        may_use_ipv6: false,
+        has_cluster_assigned_user_ids: false,
+        name_prefix: "t-".to_owned(),
         store_id: "own".to_owned(),
         registry_url: "http://registry:9090".to_owned(),
-        tokens: TokenDerivationKey::derive(&KeyPair::generate()),
-        environment: Vec::new(),
-        secret_variables: BTreeSet::new(),
-        files: Vec::new(),
-        template: PodTemplate::default(),
+        token_derivation_key: TokenDerivationKey::derive(&KeyPair::generate()),
+        extra_node_environment: Vec::new(),
+        secret_variable_names: BTreeSet::new(),
+        node_files: Vec::new(),
+        pod_template: PodTemplate::default(),
     }
 }
 
@@ -109,7 +109,7 @@ impl Bench {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_answer_makes_no_second_pod() {
+async fn retrying_a_pod_creation_whose_response_was_lost_creates_no_second_pod() {
     let bench = Bench::new().await;
     bench.server.set(|moods| moods.loses_answers = 1);
     bench.runtime.spawn(&spec(5, 1)).await.unwrap_err();
@@ -150,7 +150,7 @@ async fn a_node_is_started_again_on_its_volume_and_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_volume_stays_with_a_process_that_may_run() {
+async fn no_new_pod_gets_a_volume_while_the_old_pod_may_still_be_running() {
     let bench = Bench::new().await;
     let first = bench.runtime.spawn(&spec(5, 1)).await.unwrap();
     bench.server.set(|moods| moods.machines_gone = true);
@@ -169,7 +169,7 @@ async fn a_volume_stays_with_a_process_that_may_run() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_second_attempt_avoids_a_silent_machine_unless_its_volume_is_placed() {
+async fn a_retried_pod_avoids_an_unreachable_machine_unless_its_volume_is_already_bound() {
     let mut bench = Bench::new().await;
     // The system refuses to connect to the second address, and sends nothing.
     for (number, address) in [(1, "127.0.0.1"), (2, "255.255.255.255")] {
@@ -194,7 +194,7 @@ async fn a_second_attempt_avoids_a_silent_machine_unless_its_volume_is_placed() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn running_nodes_get_the_tokens_of_this_registry() {
+async fn renewing_tokens_replaces_an_outdated_join_token_in_a_running_nodes_secret() {
     let bench = Bench::new().await;
     bench.runtime.spawn(&spec(5, 1)).await.unwrap();
     let token = || bench.server.object("t-node5-token").unwrap()["stringData"].clone();
@@ -211,12 +211,12 @@ async fn a_file_that_a_setting_names_reaches_each_new_pod() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("token");
     let file = NodeFile {
-        is_reloaded: false,
-        setting: "RPC_TOKEN_FILE".to_owned(),
-        path: path.clone(),
+        is_hot_reloaded: false,
+        variable_name: "RPC_TOKEN_FILE".to_owned(),
+        source_path: path.clone(),
     };
     let with_file = KubernetesOptions {
-        files: vec![file],
+        node_files: vec![file],
         ..options(address)
     };
     let bench = Bench::on(server, with_file).await;
@@ -238,7 +238,7 @@ async fn a_file_that_a_setting_names_reaches_each_new_pod() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stale_node_gets_the_present_settings_when_it_is_killed_or_its_pod_deleted() {
+async fn a_node_with_outdated_settings_gets_the_current_ones_after_a_kill_or_pod_deletion() {
     let (server, address) = ApiServer::start().await;
     let earlier = Bench::on(server.clone(), options(address)).await;
     let killed = earlier.runtime.spawn(&spec(5, 1)).await.unwrap();
@@ -253,7 +253,7 @@ async fn a_stale_node_gets_the_present_settings_when_it_is_killed_or_its_pod_del
     let stale = [5, 6].map(NodeId::numbered);
     let template = PodTemplate::parse("spec: {priorityClassName: high}").unwrap();
     let with_template = KubernetesOptions {
-        template,
+        pod_template: template,
         ..options(address)
     };
     let bench = Bench::on(server.clone(), with_template).await;
@@ -261,7 +261,7 @@ async fn a_stale_node_gets_the_present_settings_when_it_is_killed_or_its_pod_del
     drop(bench);
 
     let with_variable = KubernetesOptions {
-        environment: vec![("STATE_HISTORY".to_owned(), "all".to_owned())],
+        extra_node_environment: vec![("STATE_HISTORY".to_owned(), "all".to_owned())],
         ..options(address)
     };
     let bench = Bench::on(server.clone(), with_variable).await;
@@ -279,7 +279,7 @@ async fn a_stale_node_gets_the_present_settings_when_it_is_killed_or_its_pod_del
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_lease_names_the_ballot_of_its_last_holder() {
+async fn the_lease_passes_the_previous_holders_recovery_ballot_to_the_next_holder() {
     let bench = Bench::new().await;
     let ballot = |counter| Ballot {
         registry_start: RegistryStart {
@@ -302,7 +302,7 @@ async fn the_lease_names_the_ballot_of_its_last_holder() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn after_a_gap_everything_is_listed_again() {
+async fn pods_are_listed_again_when_the_kubernetes_watch_expires() {
     let mut bench = Bench::new().await;
     bench.server.set(|moods| moods.forgets = 1);
     bench.hear(|change| *change == RuntimeChange::Relist).await;
@@ -315,7 +315,7 @@ async fn after_a_gap_everything_is_listed_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_check_names_what_the_role_lacks() {
+async fn the_permission_check_names_what_the_kubernetes_role_lacks() {
     let (server, address) = ApiServer::start().await;
     server.set(|moods| moods.forbidden = Some(("delete", "secrets")));
     let report = check(&options(address)).await.unwrap();
@@ -342,7 +342,7 @@ async fn a_quota_is_reported_ahead_with_the_message_of_the_api_server() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_pod_names_an_owner_that_was_deleted() {
+async fn no_pod_is_created_with_an_owner_reference_to_a_deleted_object() {
     let bench = Bench::new().await;
     bench.runtime.spawn(&spec(5, 1)).await.unwrap();
     let deleting = json!({ "metadata": { "deletionTimestamp": "2026-12-01T10:00:00Z" } });
@@ -488,7 +488,7 @@ async fn a_registry_whose_volume_is_lost_goes_on_with_its_chain() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_registry_names_a_missing_verb_and_doubles_nothing() {
+async fn the_registry_warns_of_a_missing_permission_or_lease_and_creates_no_duplicate_pods() {
     let (server, address) = ApiServer::start().await;
     server.set(|moods| moods.forbidden = Some(("create", "pods")));
     let dir = tempfile::tempdir().unwrap();

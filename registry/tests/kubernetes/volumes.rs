@@ -13,7 +13,7 @@ const GIB: u64 = 1 << 30;
 fn limited(address: std::net::SocketAddr) -> KubernetesOptions {
     KubernetesOptions {
         storage_class: Some("fast".to_owned()),
-        storage_limit: Some(3 * GIB),
+        volume_expansion_limit_bytes: Some(3 * GIB),
         ..options(address)
     }
 }
@@ -26,7 +26,7 @@ fn short(gib: u64) -> VolumeToExpand {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_claim_grows_to_the_limit_and_a_replacement_starts_as_large() {
+async fn a_volume_claim_grows_up_to_the_limit_and_new_nodes_start_with_an_expanded_size() {
     let (server, address) = ApiServer::start().await;
     server.set(|moods| moods.allows_expansion = true);
     let bench = Bench::on(server.clone(), limited(address)).await;
@@ -57,7 +57,7 @@ async fn a_claim_grows_to_the_limit_and_a_replacement_starts_as_large() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_role_or_class_that_forbids_expansion_is_named_and_stops_no_start() {
+async fn a_role_or_storage_class_that_forbids_volume_expansion_is_reported_but_nodes_start() {
     let (server, address) = ApiServer::start().await;
     server.set(|moods| moods.forbidden = Some(("patch", "persistentvolumeclaims")));
     let bench = Bench::on(server.clone(), limited(address)).await;
@@ -74,7 +74,7 @@ async fn a_role_or_class_that_forbids_expansion_is_named_and_stops_no_start() {
         assert!(report.contains(lack), "{report}");
     }
     let unlimited = KubernetesOptions {
-        storage_limit: None,
+        volume_expansion_limit_bytes: None,
         ..limited(address)
     };
     assert!(check(&unlimited).await.unwrap().is_complete());
@@ -83,7 +83,7 @@ async fn a_role_or_class_that_forbids_expansion_is_named_and_stops_no_start() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_registry_warns_once_until_the_class_lets_short_volumes_grow() {
+async fn the_registry_warns_once_until_the_storage_class_lets_nearly_full_volumes_grow() {
     let (server, address) = ApiServer::start().await;
     let dir = tempfile::tempdir().unwrap();
     let flags = format!(

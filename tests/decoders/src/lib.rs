@@ -35,8 +35,8 @@ use axolotl_consensus::{LogRecord, Message, SignedHeartbeat, SignedVote};
 use axolotl_engine::engine::record_gossip;
 use axolotl_genesis::import;
 use axolotl_ledger::{
-    Account, Block, ChainSpec, Receipt, TemplateFile, Transaction, read_header, read_planned,
-    state::Branch,
+    Account, Block, ChainSpec, Receipt, TemplateFile, Transaction, read_header,
+    read_planned_record, state::TrieBranch,
 };
 use axolotl_network::fuzzing as network;
 use axolotl_registry_core as registry;
@@ -44,7 +44,7 @@ use axolotl_rpc::followers::protocol as followers;
 use axolotl_service::{
     http_server::{
         BodyBudget,
-        websocket::{MessageReader, ReadError, Received, text_head},
+        websocket::{MessageReader, WebSocketInput, WebSocketReadError, text_head},
     },
     rpc_access::{ExpectedClaims, JwtIssuer, RpcAccess},
 };
@@ -156,7 +156,7 @@ fn issuer(keys: &str) -> Option<JwtIssuer> {
 /// Shows a token to a server. No input has a valid signature, so all must be refused.
 fn issued_token(bytes: &[u8]) -> Option<Vec<u8>> {
     let access = RpcAccess {
-        issuer: issuer(&other_servers::key_set()),
+        jwt_issuer: issuer(&other_servers::key_set()),
         ..RpcAccess::default()
     };
     let header = format!("Bearer {}", text(bytes)?).parse().ok()?;
@@ -194,14 +194,14 @@ fn client_frames(bytes: &[u8]) -> Option<Vec<u8>> {
         let mut frames = Vec::new();
         loop {
             match reader.next(&bodies, MAX_BLOCK_BYTES, LATE).await {
-                Ok(Received::Message(message)) => {
+                Ok(WebSocketInput::Message(message)) => {
                     let mut head = text_head(message.len());
                     // Clients mask what they send, here with zeros.
                     head[1] |= 0x80;
                     frames.extend([&head[..], &[0; 4], &message].concat());
                 }
                 Ok(_) => {}
-                Err(ReadError::Ended) => return Some(frames),
+                Err(WebSocketReadError::Ended) => return Some(frames),
                 Err(_) => return None,
             }
         }
@@ -415,7 +415,7 @@ pub const DECODERS: &[Decoder] = &[
             // Before a transaction is decoded.
             let _ = (
                 read_header(bytes),
-                read_planned(bytes),
+                read_planned_record(bytes),
                 raw_transactions(bytes),
             );
             let block = Block::decode(bytes, ChainId(DEV_CHAIN_ID), &|_| None);
@@ -441,7 +441,7 @@ pub const DECODERS: &[Decoder] = &[
             let outline = axolotl_ledger::receipts::ReceiptOutline::read(bytes);
             let receipt = Receipt::decode(bytes).ok()?;
             assert_eq!(
-                outline.map(|outline| (outline.success, outline.logs)),
+                outline.map(|outline| (outline.success, outline.log_count)),
                 Ok((receipt.success, receipt.logs.len() as u64))
             );
             Some(receipt.encode())
@@ -459,7 +459,7 @@ pub const DECODERS: &[Decoder] = &[
         name: "branch",
         covers: &["node/ledger/src/state/trie/branch.rs"],
         samples: samples::branch,
-        recode: |bytes| Some(Branch::decode(bytes).ok()?.encode()),
+        recode: |bytes| Some(TrieBranch::decode(bytes).ok()?.encode()),
         is_canonical: false,
     },
     Decoder {

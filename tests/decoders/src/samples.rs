@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use alloy_consensus::TxEip1559;
 use alloy_primitives::{Address, B256, Bytes, Log, TxKind, U256};
 use axolotl_chain::{BlockFeedFrame, ServedBlock, SnapshotAnswer, SnapshotRequest};
-use axolotl_client::accounts::Account;
+use axolotl_client::accounts::SigningAccount;
 use axolotl_common::{
     ChainId, ChainRef, CommitCertificate, Epoch, EpochRecord, FinalityProof, Fork, ForkActivation,
     ForkChange, Hash, Height, KeyPair, Member, NodeId, QuorumRule, Round, SignedRecord,
@@ -385,14 +385,14 @@ pub(crate) fn status() -> Vec<Vec<u8>> {
     vec![network::encode_status(PeerStatus {
         chain: chain(),
         height: Height(7),
-        head: BLOCK,
+        head_hash: BLOCK,
         epoch: Epoch(1),
-        oldest: Height(1),
-        sealed: Some(Epoch(0)),
-        unfit: false,
+        oldest_height: Height(1),
+        sealed_epoch: Some(Epoch(0)),
+        is_unfit: false,
         version: "axolotl/0.1.0".to_owned(),
-        highest_vote_of_you: Some(borsh(&vote()).into()),
-        seal_of_you: Some(Bytes::from_static(&[7; 72])),
+        receiver_highest_vote: Some(borsh(&vote()).into()),
+        receiver_seal: Some(Bytes::from_static(&[7; 72])),
     })]
 }
 
@@ -403,12 +403,12 @@ pub(crate) fn sync_request() -> Vec<Vec<u8>> {
 pub(crate) fn sync_response() -> Vec<Vec<u8>> {
     let decided = SyncBlock {
         records: Vec::new(),
-        block: blocks().swap_remove(0).into(),
+        encoded_block: blocks().swap_remove(0).into(),
         proof: FinalityProof::Certificate(certificate()),
     };
     let adopted = SyncBlock {
         records: vec![record()],
-        block: blocks().swap_remove(1).into(),
+        encoded_block: blocks().swap_remove(1).into(),
         proof: FinalityProof::Record(Box::new(record())),
     };
     vec![network::encode_sync_response(vec![decided, adopted])]
@@ -460,11 +460,11 @@ pub(crate) fn follower_requests() -> Vec<Vec<u8>> {
 pub(crate) fn announcements() -> Vec<Vec<u8>> {
     let block = served_block();
     vec![borsh(&Announcement {
-        genesis: chain().genesis_hash,
-        height: Height(7),
+        genesis_hash: chain().genesis_hash,
+        head_height: Height(7),
         epoch: Epoch(1),
-        oldest: Height(1),
-        timeline: block.epoch_records.clone(),
+        oldest_height: Height(1),
+        timeline_records: block.epoch_records.clone(),
         blocks: vec![block],
     })]
 }
@@ -479,8 +479,8 @@ pub(crate) fn feed_frames() -> Vec<Vec<u8>> {
 pub(crate) fn snapshot_answers() -> Vec<Vec<u8>> {
     let block = served_block();
     let accounts = (1..=20).map(|number| AccountPart {
-        key: [number; 32],
-        account: account().encode(),
+        hashed_address: [number; 32],
+        encoded_account: account().encode(),
         slots: (number > 9).then(|| vec![([number; 32], vec![number])]),
     });
     vec![
@@ -507,7 +507,7 @@ fn transaction(nonce: u64) -> Bytes {
         ..TxEip1559::default()
     };
     // An account without funds: what a test sends to real nodes must not use up another sender's nonces.
-    let account = Account::from_secret(&[7; 32]).expect("a secp256k1 key");
+    let account = SigningAccount::from_secret(&[7; 32]).expect("a secp256k1 key");
     account.sign(transaction).raw
 }
 
@@ -611,10 +611,10 @@ pub(crate) fn checkpoint() -> Vec<Vec<u8>> {
         QuorumRule::default(),
     );
     let checkpoint = Checkpoint {
-        genesis: spec.genesis_hash_block(),
-        hash: spec.genesis_hash_block(),
+        genesis_hash: spec.genesis_block_hash(),
+        block_hash: spec.genesis_block_hash(),
         header: spec.genesis_block.header.clone(),
-        log_position: 77,
+        block_log_end: 77,
         validator_sets: BTreeMap::from([(set.epoch(), set)]),
         newest_epoch_starts_at_next_block: true,
         record_due_in_next_block: Some(record()),

@@ -27,7 +27,7 @@ fn decode(decoder: &Decoder, input: &[u8]) {
 }
 
 #[test]
-fn no_input_ends_a_decoder_or_takes_much_memory() {
+fn no_mutated_input_makes_a_decoder_panic_or_use_much_memory() {
     let variable = |name: &str| std::env::var(name).ok();
     let seed = variable("AXOLOTL_SEED").and_then(|seed| seed.parse().ok());
     let seed: u64 = seed.unwrap_or(1);
@@ -94,7 +94,7 @@ fn dense_block() -> Vec<u8> {
 }
 
 #[test]
-fn dense_inputs_take_no_more_memory_than_others() {
+fn inputs_packed_with_tiny_elements_are_refused_within_the_memory_limit() {
     let notice = r#"{"code":"x","message":"x","data":LIST}"#;
     let answer = format!(r#"{{"node_id":"node1","number":1,"refusal":{notice}}}"#);
     for (name, input) in [

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, path::PathBuf};
 
 use anyhow::{Context, anyhow, ensure};
-use axolotl_client::json_rpc::{JsonRpc, builder_of};
+use axolotl_client::json_rpc::{JsonRpcClient, builder_of};
 use axolotl_common::{
     PublicKey,
     registry_api::{MembershipResponse, NodeSelfStatus, NodeStatus, RuntimeInfo, StatusResponse},
@@ -47,17 +47,17 @@ impl Cluster {
     ///
     /// # Errors
     /// When the registry does not know the node.
-    pub fn rpc(&self, label: &str) -> anyhow::Result<JsonRpc> {
+    pub fn rpc(&self, label: &str) -> anyhow::Result<JsonRpcClient> {
         let node = self.node(label)?;
         let url = node.public_rpc_url.as_ref().unwrap_or(&node.rpc_url);
-        JsonRpc::new(url, CALL)
+        JsonRpcClient::new(url, CALL)
     }
 
     /// Returns JSON-RPC clients of all nodes, by number.
     ///
     /// # Errors
     /// When the registry was not asked yet.
-    pub fn rpcs(&self) -> anyhow::Result<Vec<JsonRpc>> {
+    pub fn rpcs(&self) -> anyhow::Result<Vec<JsonRpcClient>> {
         self.labels()?.iter().map(|label| self.rpc(label)).collect()
     }
 
@@ -73,7 +73,7 @@ impl Cluster {
     ///
     /// # Errors
     /// As [`Self::validators`].
-    pub async fn voters(&mut self) -> anyhow::Result<Vec<JsonRpc>> {
+    pub async fn voters(&mut self) -> anyhow::Result<Vec<JsonRpcClient>> {
         self.refresh().await?;
         let labels = self.validators().await?;
         labels.iter().map(|label| self.rpc(label)).collect()

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_common::registry_api::{
     Event, EventKind, MembershipResponse, NodeSelfStatus, NodeStatus,
 };
@@ -35,7 +35,7 @@ impl DockerCluster {
     ///
     /// # Errors
     /// When the registry does not answer.
-    pub async fn voters(&self) -> anyhow::Result<Vec<JsonRpc>> {
+    pub async fn voters(&self) -> anyhow::Result<Vec<JsonRpcClient>> {
         let labels = self.validators().await?;
         let labels: Vec<&str> = labels.iter().map(String::as_str).collect();
         self.rpcs(&labels).await

@@ -6,9 +6,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use axolotl_client::{http::rpc_client, json_rpc::JsonRpc};
+use axolotl_client::{http::rpc_client, json_rpc::JsonRpcClient};
 use axolotl_common::crypto::random_bytes;
-use axolotl_service::{http_client::Trust, rpc_access::read_client_token};
+use axolotl_service::{http_client::TlsTrust, rpc_access::read_client_token};
 use tempfile::NamedTempFile;
 
 use crate::{Cluster, cluster::CALL};
@@ -117,8 +117,8 @@ impl Credentials {
     ///
     /// # Errors
     /// When the files cannot be read.
-    pub fn client(&self, port: u16) -> anyhow::Result<JsonRpc> {
-        let trust = Trust::from_file(Path::new(&self.certificate()), |_| None)?;
+    pub fn client(&self, port: u16) -> anyhow::Result<JsonRpcClient> {
+        let trust = TlsTrust::from_file(Path::new(&self.certificate()), |_| None)?;
         let token = read_client_token(Path::new(&self.tokens()))?;
         let url = format!("https://127.0.0.1:{port}");
         rpc_client(&url, trust, Some(&token), CALL)

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use alloy_primitives::{B256, U256};
 use anyhow::{Context, ensure};
 use axolotl_client::{
-    accounts::{Account, Signed},
-    json_rpc::JsonRpc,
+    accounts::{SignedTransaction, SigningAccount},
+    json_rpc::JsonRpcClient,
 };
 use axolotl_tests::{Cluster, checks, cluster::START, load::FEES, processes, wait};
 
@@ -15,24 +15,24 @@ const AGAIN: Duration = Duration::from_secs(60);
 /// Transactions that a node has just accepted when it is killed.
 const BURST: u64 = 20;
 
-fn transfer(chain_id: u64, from: usize, nonce: u64) -> Signed {
-    let to = Account::dev(9).address();
-    Account::dev(from).transfer(chain_id, nonce, to, U256::from(1), FEES)
+fn transfer(chain_id: u64, from: usize, nonce: u64) -> SignedTransaction {
+    let to = SigningAccount::dev(9).address();
+    SigningAccount::dev(from).transfer(chain_id, nonce, to, U256::from(1), FEES)
 }
 
 /// Hands a transaction in; gives its hash once the node has given it.
-async fn accept(node: &JsonRpc, signed: &Signed) -> anyhow::Result<B256> {
+async fn accept(node: &JsonRpcClient, signed: &SignedTransaction) -> anyhow::Result<B256> {
     let sent = node.send_raw(&signed.raw).await;
     sent.with_context(|| format!("{} refused {}", node.url(), signed.hash))?;
     Ok(signed.hash)
 }
 
 /// Every one of them is in a block, and succeeded.
-async fn all_mined(node: &JsonRpc, accepted: &[B256]) -> anyhow::Result<()> {
+async fn all_mined(node: &JsonRpcClient, accepted: &[B256]) -> anyhow::Result<()> {
     wait::until("accepted transactions to be mined", AGAIN, async || {
         for (hash, receipt) in accepted.iter().zip(node.receipts(accepted).await?) {
             let receipt = receipt.with_context(|| format!("no receipt of {hash} yet"))?;
-            ensure!(receipt.success, "{hash} failed");
+            ensure!(receipt.is_success, "{hash} failed");
         }
         Ok(())
     })
@@ -40,7 +40,7 @@ async fn all_mined(node: &JsonRpc, accepted: &[B256]) -> anyhow::Result<()> {
 }
 
 /// A node knows every one of them: in its pool, or in a block.
-async fn all_known(node: &JsonRpc, accepted: &[B256]) -> anyhow::Result<()> {
+async fn all_known(node: &JsonRpcClient, accepted: &[B256]) -> anyhow::Result<()> {
     let what = format!("accepted transactions to be known to {}", node.url());
     wait::until(&what, AGAIN, async || {
         for hash in accepted {
@@ -130,7 +130,8 @@ async fn what_a_node_accepted_before_it_is_killed_is_mined() -> anyhow::Result<(
 
 /// A nonce gap holds the transfers back, so that they come in one block.
 #[tokio::test(flavor = "multi_thread")]
-async fn validators_execute_a_large_block_from_its_preview() -> anyhow::Result<()> {
+async fn validators_start_executing_a_large_block_from_transactions_sent_before_its_proposal()
+-> anyhow::Result<()> {
     const TRANSFERS: u64 = 300;
     const PREVIEWS: &str = r#"axolotl_chain_job_seconds_count{job="preview"}"#;
     let cluster = Cluster::start(4).await?;

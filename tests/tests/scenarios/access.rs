@@ -167,7 +167,8 @@ fn may_call(credential: Credential, method: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_route_and_method_admits_exactly_the_credentials_of_its_row() -> anyhow::Result<()> {
+async fn every_route_and_rpc_method_admits_exactly_the_credentials_in_the_access_table()
+-> anyhow::Result<()> {
     let site = Site::start().await?;
     let mut faults = Vec::new();
 

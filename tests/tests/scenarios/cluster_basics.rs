@@ -9,7 +9,7 @@ use std::{
 
 use crate::open_files::raise_open_files;
 use anyhow::{Context, ensure};
-use axolotl_client::accounts::Account;
+use axolotl_client::accounts::SigningAccount;
 use axolotl_common::registry_api::{DiscoverResponse, EventKind, StatusResponse};
 use axolotl_tests::{
     Cluster, Options, binaries, checks,
@@ -173,7 +173,8 @@ async fn the_scripts_start_once_and_stop_without_a_trace() -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transfer_through_each_node_is_the_same_on_all() -> anyhow::Result<()> {
+async fn transfers_sent_through_each_node_give_the_same_chain_and_balances_on_all_nodes()
+-> anyhow::Result<()> {
     let cluster = Cluster::start(4).await?;
     let clients = cluster.rpcs()?;
     ensure!(clients.len() == 4, "{} nodes", clients.len());
@@ -186,7 +187,7 @@ async fn a_transfer_through_each_node_is_the_same_on_all() -> anyhow::Result<()>
     let mut balances = BTreeMap::new();
     for client in &clients {
         for index in 0..4 {
-            let balance = client.balance(Account::dev(index).address()).await?;
+            let balance = client.balance(SigningAccount::dev(index).address()).await?;
             balances.entry(index).or_insert_with(Vec::new).push(balance);
         }
     }
@@ -216,7 +217,7 @@ async fn idle_blocks() -> anyhow::Result<Duration> {
         took + IDLE_SLACK > IDLE_BLOCKS,
         "{blocks} empty blocks took {took:?}, expected about {IDLE_BLOCKS:?}"
     );
-    ensure!(last.transactions.is_empty(), "{last:?}");
+    ensure!(last.transaction_hashes.is_empty(), "{last:?}");
     cluster.finish().await?;
     Ok(took)
 }

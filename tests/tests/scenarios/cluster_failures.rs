@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_tests::{
     Cluster, Dice, Load, Options, checks, cluster::START, limit, load, processes, rounds,
     times::median, wait,
@@ -126,7 +126,7 @@ async fn a_paused_node_catches_up() -> anyhow::Result<()> {
     let leader = cluster.leader().await?;
     let sleeper = cluster.labels()?.into_iter().find(|label| *label != leader);
     let sleeper = sleeper.context("only one node")?;
-    let awake: Vec<JsonRpc> = cluster
+    let awake: Vec<JsonRpcClient> = cluster
         .labels()?
         .iter()
         .filter(|label| **label != sleeper)

@@ -93,7 +93,8 @@ async fn a_chain_in_an_earlier_format_goes_on() -> anyhow::Result<()> {
 
 /// Its owners adopted a charter, named and replaced an administrator, appointed a registry, and removed one of themselves.
 #[tokio::test]
-async fn a_chain_with_a_charter_replays_and_its_appointment_holds() -> anyhow::Result<()> {
+async fn old_chain_data_with_governance_rules_still_loads_and_its_appointed_registry_is_accepted()
+-> anyhow::Result<()> {
     let home = tempfile::tempdir()?;
     let kept = binaries::repository().join("tests/formats/owners/charter1-params3.tar.gz");
     run(Command::new("tar").arg("-xzf").arg(kept).current_dir(&home)).await?;
@@ -121,7 +122,8 @@ async fn a_chain_with_a_charter_replays_and_its_appointment_holds() -> anyhow::R
 
 /// Its owners raised the oldest release, withdrew a motion, and carried another across a swap.
 #[tokio::test]
-async fn a_chain_with_motions_replays() -> anyhow::Result<()> {
+async fn old_chain_data_with_owner_approved_changes_replays_to_the_same_state_root()
+-> anyhow::Result<()> {
     let home = tempfile::tempdir()?;
     let kept = binaries::repository().join("tests/formats/owners/motions1-params5.tar.gz");
     run(Command::new("tar").arg("-xzf").arg(kept).current_dir(&home)).await?;

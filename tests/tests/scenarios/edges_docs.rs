@@ -136,7 +136,7 @@ fn renewed(text: &str) -> anyhow::Result<String> {
 }
 
 #[test]
-fn the_tables_of_settings_are_those_of_the_programs() -> anyhow::Result<()> {
+fn the_documented_tables_of_settings_match_the_settings_of_the_programs() -> anyhow::Result<()> {
     let path = binaries::repository().join("docs").join("configuration.md");
     let text = fs::read_to_string(&path)?;
     let new = renewed(&text)?;

@@ -86,7 +86,8 @@ impl Computer {
 }
 
 #[test]
-fn compose_and_the_socket_follow_the_installation() -> anyhow::Result<()> {
+fn the_compose_command_and_docker_socket_are_chosen_to_match_the_docker_installation()
+-> anyhow::Result<()> {
     let cases: [(Variables, &str); 6] = [
         (&[], "docker compose mounts rootless.sock"),
         (
@@ -162,7 +163,8 @@ fn an_unusable_docker_is_explained_and_processes_are_used() -> anyhow::Result<()
 }
 
 #[test]
-fn compose_1_on_a_new_engine_runs_only_a_chain_that_is_meant_for_docker() -> anyhow::Result<()> {
+fn with_compose_1_on_a_new_engine_docker_is_used_only_if_requested_or_it_holds_the_chain()
+-> anyhow::Result<()> {
     let reason = "1.29.2 cannot recreate containers on Docker 26.0.0";
     let computer = Computer::new(EVERYTHING, &[NO_PLUGIN])?;
     let text = computer.start(&[], true)?;
@@ -185,7 +187,8 @@ fn compose_1_on_a_new_engine_runs_only_a_chain_that_is_meant_for_docker() -> any
 }
 
 #[test]
-fn processes_do_not_hide_a_chain_in_docker() -> anyhow::Result<()> {
+fn the_start_script_does_not_fall_back_to_processes_while_docker_holds_a_chain()
+-> anyhow::Result<()> {
     let computer = Computer::new(EVERYTHING, &[REMOTE, KEPT])?;
     let text = computer.start(&[], false)?;
     ensure!(text.contains("Docker holds the data of a chain"), "{text}");
@@ -217,7 +220,7 @@ fn missing_tools_are_named_before_compiling() -> anyhow::Result<()> {
 }
 
 #[test]
-fn only_a_missing_static_glibc_changes_the_flags() -> anyhow::Result<()> {
+fn the_start_script_changes_compiler_flags_only_if_static_glibc_is_missing() -> anyhow::Result<()> {
     let cases: [(Variables, &str); 3] = [
         (&[], "the default flags"),
         (&[("MOCK_LIBC", "libc.a")], "-C target-feature=-crt-static"),

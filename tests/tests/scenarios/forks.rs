@@ -3,7 +3,7 @@
 use std::{fs, time::Duration};
 
 use anyhow::{Context, ensure};
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_common::{
     genesis::{DEV_CHAIN_ID, chain_config, dev_alloc},
     registry_api::AcceptedChangeResponse,
@@ -24,7 +24,7 @@ const NOTICE: u64 = 30;
 const CLZ: &str = "0x5f1e5f5260205ff3";
 
 /// Runs the instruction that only Osaka has, at a block.
-async fn count_zeros(node: &JsonRpc, block: &str) -> anyhow::Result<Value> {
+async fn count_zeros(node: &JsonRpcClient, block: &str) -> anyhow::Result<Value> {
     let call = json!([{ "input": CLZ }, block]);
     Ok(node.call("eth_call", call).await?)
 }

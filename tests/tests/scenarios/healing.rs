@@ -189,7 +189,7 @@ async fn silence_a_validator() -> anyhow::Result<Duration> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_silent_validator_is_replaced_and_returns_without_a_seat() -> anyhow::Result<()> {
+async fn a_silent_validator_is_replaced_and_returns_as_a_non_validator() -> anyhow::Result<()> {
     silence_a_validator().await.map(drop)
 }
 
@@ -231,7 +231,7 @@ async fn a_crashed_validator_votes_again_and_one_in_a_crash_loop_is_replaced() -
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_set_grows_and_shrinks_under_load() -> anyhow::Result<()> {
+async fn the_validator_set_grows_and_shrinks_under_load() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(4).await?;
     let traffic = Load::start(&cluster.rpcs()?, 4).await?;
     for target in [5, 7, 4] {

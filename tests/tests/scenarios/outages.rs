@@ -82,7 +82,8 @@ async fn count_events(cluster: &Cluster, code: &str) -> anyhow::Result<usize> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn stopped_validators_come_back_with_any_kind_of_start() -> anyhow::Result<()> {
+async fn stopped_validators_return_after_a_registry_restart_or_the_nodes_start_command()
+-> anyhow::Result<()> {
     let (mut cluster, traffic) = loaded().await?;
     let validators = cluster.validators().await?;
     terminate(&mut cluster, &validators[1..]).await?;
@@ -135,7 +136,8 @@ async fn a_restarted_registry_recovers_two_lost_disks() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_store_forms_no_genesis_and_an_old_backup_revives_the_chain() -> anyhow::Result<()> {
+async fn a_registry_that_lost_its_database_forms_no_genesis_and_an_old_backup_revives_the_chain()
+-> anyhow::Result<()> {
     let (mut cluster, traffic) = loaded().await?;
     back_up(&cluster, "backup").await?;
     for label in ["node1", "node2"] {
@@ -171,7 +173,8 @@ async fn a_lost_store_forms_no_genesis_and_an_old_backup_revives_the_chain() -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_adopted_chain_survives_a_shutdown() -> anyhow::Result<()> {
+async fn a_chain_survives_a_shutdown_after_registry_adopt_rebuilt_the_registry_database()
+-> anyhow::Result<()> {
     let (mut cluster, traffic) = loaded().await?;
     heals(&mut cluster).await?;
     fs::copy(

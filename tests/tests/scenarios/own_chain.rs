@@ -30,7 +30,7 @@ use alloy_provider::{
 use alloy_rpc_types_eth::TransactionRequest;
 use alloy_signer_local::PrivateKeySigner;
 use anyhow::{Context, ensure};
-use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
+use axolotl_client::{accounts::SigningAccount, json_rpc::JsonRpcClient};
 use axolotl_common::registry_api::StatusResponse;
 use axolotl_tests::{
     Cluster, Options, binaries, checks,
@@ -108,11 +108,11 @@ impl Machine {
     }
 
     /// Starts a chain in the background; returns its document, and a client of its address.
-    pub(crate) async fn up(&self, words: &[&str]) -> anyhow::Result<(Value, JsonRpc)> {
+    pub(crate) async fn up(&self, words: &[&str]) -> anyhow::Result<(Value, JsonRpcClient)> {
         let words = [&["up", "--detach", "--json"], words].concat();
         let document: Value = serde_json::from_str(&self.run(&words).await?)?;
         let url = document["rpc_url"].as_str().context("no rpc_url")?;
-        let client = JsonRpc::new(url, CALL)?;
+        let client = JsonRpcClient::new(url, CALL)?;
         Ok((document, client))
     }
 
@@ -150,17 +150,17 @@ impl Machine {
 }
 
 /// Waits for the receipt of a transaction; returns the height of its block.
-pub(crate) async fn receipt(node: &JsonRpc, hash: B256) -> anyhow::Result<u64> {
+pub(crate) async fn receipt(node: &JsonRpcClient, hash: B256) -> anyhow::Result<u64> {
     wait::until("a receipt", START, async || {
         let receipt = node.receipt(hash).await?.context("no receipt yet")?;
-        ensure!(receipt.success, "it failed");
+        ensure!(receipt.is_success, "it failed");
         Ok(receipt.block_number)
     })
     .await
 }
 
 /// Accounts without ether send a transfer each, by web3.py and by alloy.
-async fn send_without_ether(python: &Path, node: &JsonRpc) -> anyhow::Result<()> {
+async fn send_without_ether(python: &Path, node: &JsonRpcClient) -> anyhow::Result<()> {
     let mut program = Command::new(python);
     program
         .arg(python::clients().join("without_ether.py"))
@@ -203,8 +203,8 @@ async fn a_chain_with_fees_also_works_for_development() -> anyhow::Result<()> {
     let transfer = json!([{ "from": accounts[1], "to": accounts[2], "value": "0x1" }]);
     let hash = client.call("eth_sendTransaction", transfer).await?;
     receipt(&client, serde_json::from_value(hash)?).await?;
-    ethers::send_in_a_row(client.url(), Account::dev(3)).await?;
-    let poor = Account::random();
+    ethers::send_in_a_row(client.url(), SigningAccount::dev(3)).await?;
+    let poor = SigningAccount::random();
     let given = axolotl_service::http_client::builder()
         .no_proxy()
         .build()?
@@ -282,7 +282,7 @@ async fn an_interrupt_stops_everything_and_a_crash_is_recovered_from() -> anyhow
         let begun = Instant::now();
         let words = ["up", "--nodes", nodes, "--json"];
         let (mut up, document) = foreground(&machine, "one.json", &words).await?;
-        let client = JsonRpc::new(document["rpc_url"].as_str().context("no address")?, CALL)?;
+        let client = JsonRpcClient::new(document["rpc_url"].as_str().context("no address")?, CALL)?;
         load::transact(&client, 0, START).await?;
         println!(
             "MEASURED `up --nodes {nodes} --json` to the first receipt: {:.2?}",
@@ -369,7 +369,7 @@ mod system {
             ensure!(price == "0x0", "{method}: {price}");
         }
         // Nobody has any ether.
-        ethers::send_in_a_row(client.url(), Account::random()).await?;
+        ethers::send_in_a_row(client.url(), SigningAccount::random()).await?;
         Box::pin(send_without_ether(&python, &client)).await?;
 
         // One validator that is stopped is replaced; the loss of two others is recovered from. Clients notice nothing.
@@ -401,7 +401,7 @@ mod system {
                 voting(4, gone).await
             })
             .await?;
-            ethers::send_in_a_row(client.url(), Account::random()).await?;
+            ethers::send_in_a_row(client.url(), SigningAccount::random()).await?;
         }
         let token = fs::read_to_string(machine.home.join("registry/admin_token"))?;
         let scale = direct.post(format!("{registry}/scale"));

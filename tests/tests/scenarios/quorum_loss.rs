@@ -7,7 +7,7 @@ use std::{
 
 use alloy_primitives::U256;
 use anyhow::{Context, ensure};
-use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
+use axolotl_client::{accounts::SigningAccount, json_rpc::JsonRpcClient};
 use axolotl_common::{
     Epoch, SignedRecord,
     registry_api::{Event, EventKind, MembershipResponse, RecoveryPhase, StatusResponse},
@@ -91,17 +91,18 @@ fn resume(cluster: &Cluster, label: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_of_four_gone_for_good() -> anyhow::Result<()> {
+async fn the_chain_recovers_from_permanently_losing_two_of_four_validators() -> anyhow::Result<()> {
     lose_for_good(4, 2, Timers::Production).await.map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_of_five_gone_for_good() -> anyhow::Result<()> {
+async fn the_chain_recovers_from_permanently_losing_two_of_five_validators() -> anyhow::Result<()> {
     lose_for_good(5, 2, Timers::Short).await.map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn four_of_seven_gone_for_good() -> anyhow::Result<()> {
+async fn the_chain_recovers_from_permanently_losing_four_of_seven_validators() -> anyhow::Result<()>
+{
     lose_for_good(7, 4, Timers::Short).await.map(drop)
 }
 
@@ -161,7 +162,8 @@ async fn pause_three_of_four(deadline: Duration) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn three_of_four_gone_wait_for_their_volumes() -> anyhow::Result<()> {
+async fn with_three_of_four_validators_paused_the_chain_waits_and_resumes_when_two_return()
+-> anyhow::Result<()> {
     pause_three_of_four(AGAIN).await
 }
 
@@ -241,7 +243,8 @@ async fn kills_within_a_recovery_make_one_record_each() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn three_of_four_gone_recover_when_one_is_back() -> anyhow::Result<()> {
+async fn a_chain_missing_three_of_four_validators_recovers_when_one_of_them_returns()
+-> anyhow::Result<()> {
     let mut cluster = Cluster::start_with(4, Timers::Short).await?;
     let traffic = Load::start(&cluster.rpcs()?, 2).await?;
     traffic.wait_for_more(10, AGAIN).await?;
@@ -266,11 +269,11 @@ mod system {
     const ALERTS: [&str; 2] = ["AxolotlQuorumLost", "AxolotlChainHalted"];
 
     /// The alerts of a lost quorum fired and were resolved, and the board shows the chain.
-    async fn was_reported(monitoring: &Monitoring, gateway: &JsonRpc) -> anyhow::Result<()> {
+    async fn was_reported(monitoring: &Monitoring, gateway: &JsonRpcClient) -> anyhow::Result<()> {
         monitoring.fired_and_resolved(&ALERTS).await?;
         monitoring.delivered(ALERTS[0]).await?;
         // Refusals are on the board: a nonce that was used.
-        let (from, to) = (Account::dev(0), Account::dev(1).address());
+        let (from, to) = (SigningAccount::dev(0), SigningAccount::dev(1).address());
         let used = from.transfer(gateway.chain_id().await?, 0, to, U256::from(2), load::FEES);
         let refused = gateway.send_raw(&used.raw).await;
         ensure!(refused.is_err(), "a used nonce was accepted");
@@ -316,12 +319,14 @@ mod timed {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn blocks_resume_in_time_when_a_quorum_wakes() -> anyhow::Result<()> {
+    async fn blocks_resume_in_time_when_enough_paused_validators_return_for_a_quorum()
+    -> anyhow::Result<()> {
         pause_three_of_four(limit(Duration::from_secs(15))).await
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn two_of_four_stopped_for_a_while_cause_no_needless_seal() -> anyhow::Result<()> {
+    async fn two_of_four_validators_stopped_for_a_while_resume_without_a_needless_recovery()
+    -> anyhow::Result<()> {
         let mut hands = Hands::start(4).await?;
         let traffic = Load::start(&hands.cluster.rpcs()?, 2).await?;
         traffic.wait_for_more(10, AGAIN).await?;

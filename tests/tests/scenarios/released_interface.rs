@@ -111,7 +111,8 @@ async fn served(cluster: &Cluster) -> anyhow::Result<Surface> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_released_name_is_still_offered() -> anyhow::Result<()> {
+async fn every_command_and_served_name_of_the_released_interface_still_exists() -> anyhow::Result<()>
+{
     let released = released()?;
     let mut commands = Surface::new();
     for command in released

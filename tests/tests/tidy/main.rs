@@ -452,7 +452,7 @@ fn impurities(source: &Source) -> Vec<String> {
 }
 
 #[test]
-fn pure_code_stays_pure() {
+fn pure_modules_use_no_clock_io_randomness_or_unordered_maps() {
     let mut faults = Vec::new();
     for source in sources() {
         let pure = PURE.iter().any(|place| {
@@ -624,7 +624,7 @@ fn no_marker_of_unfinished_work_remains() {
 }
 
 #[test]
-fn tests_wait_on_conditions() {
+fn no_test_sleeps_without_a_comment_that_says_why() {
     let mut faults = Vec::new();
     for source in sources() {
         let is_test = source.path.contains("tests/");

@@ -132,7 +132,7 @@ fn the_kernel_imports_no_feature_and_layers_import_downwards() {
 
 /// A rename would otherwise switch the next rule off without a failure.
 #[test]
-fn every_listed_way_to_a_signature_is_used_by_the_kernel() {
+fn every_signing_name_that_feature_modules_may_not_use_still_occurs_in_the_registry_kernel() {
     let kernel: Vec<String> = modules()
         .into_iter()
         .filter(|(module, _)| module.starts_with("kernel"))
@@ -148,7 +148,7 @@ fn every_listed_way_to_a_signature_is_used_by_the_kernel() {
 }
 
 #[test]
-fn no_feature_can_have_a_record_signed() {
+fn registry_feature_modules_never_refer_to_the_code_that_signs_epoch_records() {
     let mut faults = Vec::new();
     for (_, source) in modules()
         .iter()

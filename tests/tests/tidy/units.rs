@@ -11,7 +11,7 @@ fn directives(unit: &str) -> Vec<String> {
 }
 
 #[test]
-fn the_node_template_differs_only_in_its_instance() {
+fn the_systemd_node_template_differs_from_the_plain_unit_only_in_per_instance_settings() {
     let expected: Vec<String> = directives("axolotl-node.service")
         .iter()
         .map(|line| {

@@ -12,7 +12,7 @@ use std::{
     time::Instant,
 };
 
-use axolotl_archive::{Archive, Credentials, Segment, Store, retain};
+use axolotl_archive::{Archive, ArchiveStore, BucketCredentials, Segment, retain};
 use axolotl_chain::TimelineAncestry;
 use axolotl_common::{Hash, Height};
 
@@ -29,9 +29,9 @@ fn next_page() -> String {
     for last in (done + 1..=done + PAGE).map(Height) {
         let name = Segment {
             timeline,
-            first: last,
-            last,
-            hash: Hash([1; 32]),
+            first_height: last,
+            last_height: last,
+            last_block_hash: Hash([1; 32]),
         }
         .name();
         page += &format!(
@@ -75,11 +75,11 @@ fn print_peak(phase: &str) {
 
 #[tokio::main]
 async fn main() {
-    let credentials = Credentials::read(None, &|name| {
+    let credentials = BucketCredentials::read(None, &|name| {
         name.contains("ACCESS_KEY").then(|| "made-up".to_owned())
     })
     .unwrap();
-    let store = |url: &str| Store::create(&url.parse().unwrap(), &credentials).unwrap();
+    let store = |url: &str| ArchiveStore::create(&url.parse().unwrap(), &credentials).unwrap();
     let directory = tempfile::tempdir().unwrap();
     Archive::create(
         store(directory.path().to_str().unwrap()),

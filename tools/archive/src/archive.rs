@@ -20,11 +20,12 @@ use axolotl_ledger::ChainSpec;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::{
-    ArchiveError, Base, Catalog, Manifest, Pack, Route, Segment, Store, TimelineId,
+    ArchiveCatalog, ArchiveError, ArchiveStore, Base, HistoryPack, Manifest, RestoreRoute, Segment,
+    TimelineId,
     catalog::{BASES, BLOCKS, DISOWNED, PACKS},
     compare,
-    key::{KEY, Key, check_new_password, is_damaged_copy},
-    store::{Download, relay},
+    key::{ArchiveKey, KEY, check_new_password, is_damaged_copy},
+    store::{ObjectDownload, relay},
 };
 
 const GENESIS: &str = "genesis.age";
@@ -39,21 +40,21 @@ const IDLE_UPLOAD_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// A timeline of an archive.
 #[derive(Clone, Debug)]
-pub struct Branch {
+pub struct ArchivedTimeline {
     /// The timeline's ID.
     pub id: TimelineId,
     /// Its highest block, by the names of its objects.
-    pub end: Height,
+    pub highest_listed_height: Height,
     /// Its highest block in an object that can be read.
-    pub newest: Option<ChainEndSummary>,
+    pub newest_readable_block: Option<ChainEndSummary>,
     /// Whether the operator has given it up, so that a restore does not choose it.
     pub is_disowned: bool,
 }
 
 /// An archive whose key is unlocked. Every call may fail with an [`ArchiveError`].
 pub struct Archive {
-    pub(crate) store: Store,
-    key: Key,
+    pub(crate) store: ArchiveStore,
+    key: ArchiveKey,
     /// The content of `key.age`, kept to notice when the archive is replaced.
     encrypted_key: Vec<u8>,
     /// IDs of the bases that a scrub found damaged. They are left out of listings, so retention
@@ -66,7 +67,7 @@ pub struct Archive {
 }
 
 /// Reads `key.age`. Fails with [`ArchiveError::NoArchive`] if the store holds no archive at all.
-fn read_encrypted_key(store: &Store) -> Result<Vec<u8>, ArchiveError> {
+fn read_encrypted_key(store: &ArchiveStore) -> Result<Vec<u8>, ArchiveError> {
     let mut download = match store.download(KEY) {
         Err(missing @ ArchiveError::Missing { .. }) => {
             // Unlike a read, a listing distinguishes a missing bucket from a missing object on
@@ -90,13 +91,13 @@ fn read_encrypted_key(store: &Store) -> Result<Vec<u8>, ArchiveError> {
     let read = (&mut download).take(MAX_KEY_BYTES).read_to_end(&mut bytes);
     read.map(|_| bytes).map_err(|error| {
         download
-            .failure
+            .storage_failure
             .unwrap_or_else(|| ArchiveError::storage(error))
     })
 }
 
 /// Returns the highest N for which the playbooks have started an archive in `rotation-N/`.
-fn last_rotation(store: &Store) -> Option<u32> {
+fn last_rotation(store: &ArchiveStore) -> Option<u32> {
     let exists = |number: &u32| matches!(store.has(&format!("rotation-{number}/{KEY}")), Ok(true));
     (1..).take_while(exists).last()
 }
@@ -110,7 +111,7 @@ impl Archive {
     }
 
     /// Returns whether a store holds an archive.
-    pub fn exists(store: &Store) -> Result<bool, ArchiveError> {
+    pub fn exists(store: &ArchiveStore) -> Result<bool, ArchiveError> {
         match read_encrypted_key(store) {
             Err(ArchiveError::NoArchive) => Ok(false),
             found => found.map(|_| true),
@@ -118,9 +119,9 @@ impl Archive {
     }
 
     /// Opens an archive that exists.
-    pub fn open(store: Store, password: &str) -> Result<Self, ArchiveError> {
+    pub fn open(store: ArchiveStore, password: &str) -> Result<Self, ArchiveError> {
         let encrypted_key = read_encrypted_key(&store)?;
-        let key = Key::unlock(&encrypted_key, password).map_err(|error| match error {
+        let key = ArchiveKey::unlock(&encrypted_key, password).map_err(|error| match error {
             ArchiveError::Password => last_rotation(&store).map_or(error, ArchiveError::Rotated),
             error => error,
         })?;
@@ -136,10 +137,14 @@ impl Archive {
     }
 
     /// Opens the archive of a chain, or starts one.
-    pub fn create(store: Store, password: &str, genesis: Hash) -> Result<Self, ArchiveError> {
+    pub fn create(
+        store: ArchiveStore,
+        password: &str,
+        genesis: Hash,
+    ) -> Result<Self, ArchiveError> {
         if !Self::exists(&store)? {
             check_new_password(password)?;
-            store.put_new(KEY, Key::generate(genesis, password))?;
+            store.put_new(KEY, ArchiveKey::generate(genesis, password))?;
         }
 
         let archive = Self::open(store, password)?;
@@ -154,7 +159,7 @@ impl Archive {
 
     /// Returns the genesis hash of its chain.
     pub fn genesis(&self) -> Hash {
-        self.key.genesis
+        self.key.genesis_hash
     }
 
     /// Returns a value that distinguishes this archive from others of the same chain. Copies of
@@ -184,7 +189,7 @@ impl Archive {
         }
 
         // Only a manifest that our key decrypts shows that this is still the same archive.
-        if self.bases(&mut Vec::new())?.bases.is_empty() {
+        if self.bases(&mut Vec::new())?.base_snapshots.is_empty() {
             return Ok(false);
         }
 
@@ -197,7 +202,7 @@ impl Archive {
 
     /// Checks that the key, the genesis and `base` are still there. Segments are useless without
     /// these objects.
-    pub fn check_foundation(&self, base: &Base) -> Result<(), ArchiveError> {
+    pub fn check_required_objects(&self, base: &Base) -> Result<(), ArchiveError> {
         if read_encrypted_key(&self.store)? != self.encrypted_key {
             return Err(ArchiveError::damaged(KEY, "it was replaced"));
         }
@@ -238,7 +243,7 @@ impl Archive {
         } else {
             encrypt(&mut upload)
         };
-        if let Some(failure) = upload.failure.take() {
+        if let Some(failure) = upload.storage_failure.take() {
             return Err(failure);
         }
 
@@ -258,7 +263,7 @@ impl Archive {
     /// any read failed, even if `consume` ignored the failure.
     pub(crate) fn read<T>(
         &self,
-        mut download: Download<'_>,
+        mut download: ObjectDownload<'_>,
         consume: impl FnOnce(&mut dyn Read) -> T,
     ) -> Result<T, ArchiveError> {
         let output = self.key.reader(&mut download).ok().and_then(|reader| {
@@ -272,13 +277,13 @@ impl Archive {
 
         // If the storage did not fail, the object itself is damaged.
         output.ok_or_else(|| {
-            download
-                .failure
-                .unwrap_or_else(|| ArchiveError::damaged(&download.name, "it was cut or altered"))
+            download.storage_failure.unwrap_or_else(|| {
+                ArchiveError::damaged(&download.object_name, "it was cut or altered")
+            })
         })
     }
 
-    pub(crate) fn read_all(&self, download: Download<'_>) -> Result<Vec<u8>, ArchiveError> {
+    pub(crate) fn read_all(&self, download: ObjectDownload<'_>) -> Result<Vec<u8>, ArchiveError> {
         let mut bytes = Vec::new();
         self.read(download, |object| object.read_to_end(&mut bytes))?
             .map_err(ArchiveError::storage)?;
@@ -374,7 +379,7 @@ impl Archive {
         let (contents, history) = match self.write(&name, |copy| {
             verify_history(
                 spec,
-                &mut Tee {
+                &mut TeeReader {
                     reader: snapshot,
                     copy,
                 },
@@ -459,9 +464,9 @@ impl Archive {
 
     pub(crate) fn read_segment(
         &self,
-        download: Download<'_>,
+        download: ObjectDownload<'_>,
     ) -> Result<(ChainEndSummary, Vec<ServedBlock>), ArchiveError> {
-        let name = download.name.clone();
+        let name = download.object_name.clone();
         let bytes = self.read_all(download)?;
         let decode = || {
             let (position, blocks): (Vec<u8>, Vec<ServedBlock>) = borsh::from_slice(&bytes).ok()?;
@@ -470,7 +475,7 @@ impl Archive {
             let is_consecutive = blocks
                 .iter()
                 .map(|block| block.proof.height().0)
-                .eq(segment.first.0..=segment.last.0);
+                .eq(segment.first_height.0..=segment.last_height.0);
             (is_consecutive && segment.name() == name).then_some((position, blocks))
         };
         decode()
@@ -480,16 +485,19 @@ impl Archive {
     /// Reads the blocks of a route above its base, segment by segment. They are not verified.
     pub fn blocks<'a>(
         &'a self,
-        route: &'a Route,
+        route: &'a RestoreRoute,
     ) -> impl Iterator<Item = Result<Vec<RawBlock>, ArchiveError>> + 'a {
-        let downloads = self
-            .store
-            .downloads(route.legs.iter().map(|(segment, _)| segment.name()));
+        let downloads = self.store.downloads(
+            route
+                .segments_with_last_height
+                .iter()
+                .map(|(segment, _)| segment.name()),
+        );
 
         // Segments may overlap, so each leg starts above the end of the previous leg.
-        let mut previous_end = route.base.height();
+        let mut previous_end = route.base_snapshot.height();
         downloads
-            .zip(&route.legs)
+            .zip(&route.segments_with_last_height)
             .map(move |(download, (_, last))| {
                 let wanted = previous_end.next()..=*last;
                 previous_end = *last;
@@ -505,11 +513,14 @@ impl Archive {
 
     /// Lists the bases and the disowned timelines, with which every catalog starts. Objects that
     /// cannot be used go to `lost`.
-    pub(crate) fn bases(&self, lost: &mut Vec<ArchiveError>) -> Result<Catalog, ArchiveError> {
+    pub(crate) fn bases(
+        &self,
+        lost: &mut Vec<ArchiveError>,
+    ) -> Result<ArchiveCatalog, ArchiveError> {
         let names: BTreeSet<String> = self.store.list(BASES, None).collect::<Result<_, _>>()?;
-        let mut catalog = Catalog {
-            disowned: self.disowned(lost)?,
-            ..Catalog::default()
+        let mut catalog = ArchiveCatalog {
+            disowned_timelines: self.disowned(lost)?,
+            ..ArchiveCatalog::default()
         };
 
         for name in names.iter().filter(|name| name.ends_with(Base::MANIFEST)) {
@@ -525,7 +536,7 @@ impl Archive {
                 continue;
             }
             if names.contains(&base.name()) {
-                catalog.bases.push(base.clone());
+                catalog.base_snapshots.push(base.clone());
             } else {
                 lost.push(ArchiveError::Missing { name: base.name() });
             }
@@ -548,17 +559,18 @@ impl Archive {
         &'a self,
         line: &'a TimelineAncestry,
         from: Height,
-    ) -> impl Iterator<Item = Result<Pack, ArchiveError>> + 'a {
+    ) -> impl Iterator<Item = Result<HistoryPack, ArchiveError>> + 'a {
         let timelines = [&Timeline::ORIGINAL].into_iter().chain(&line.0);
         let names = timelines.flat_map(move |timeline| {
             let timeline = TimelineId::from(*timeline);
             self.store.list(
                 &format!("{PACKS}/{timeline}"),
-                Some(&Pack::stem(timeline, from)),
+                Some(&HistoryPack::stem(timeline, from)),
             )
         });
-        let parse =
-            move |name: String| Pack::parse(&name).filter(|pack| !pack.blocks_on(line).is_empty());
+        let parse = move |name: String| {
+            HistoryPack::parse(&name).filter(|pack| !pack.blocks_on(line).is_empty())
+        };
         names.filter_map(move |name| name.map(parse).transpose())
     }
 
@@ -585,31 +597,31 @@ impl Archive {
     }
 
     /// Lists the archive. Bases that cannot be used go to `lost`.
-    pub fn catalog(&self, lost: &mut Vec<ArchiveError>) -> Result<Catalog, ArchiveError> {
+    pub fn catalog(&self, lost: &mut Vec<ArchiveError>) -> Result<ArchiveCatalog, ArchiveError> {
         let mut catalog = self.bases(lost)?;
         catalog.segments = self.segments(None).collect::<Result<_, _>>()?;
         for name in self.store.list(PACKS, None) {
-            catalog.packs.extend(Pack::parse(&name?));
+            catalog.packs.extend(HistoryPack::parse(&name?));
         }
         Ok(catalog)
     }
 
-    /// Lists the archive with its segments and packs [merged](Catalog::merge).
-    pub fn outline(&self) -> Result<Catalog, ArchiveError> {
+    /// Lists the archive with its segments and packs [merged](ArchiveCatalog::merge).
+    pub fn merged_catalog(&self) -> Result<ArchiveCatalog, ArchiveError> {
         let mut catalog = self.bases(&mut Vec::new())?;
         for segment in self.segments(None) {
             catalog.merge(segment?);
         }
         for name in self.store.list(PACKS, None) {
-            if let Some(pack) = Pack::parse(&name?) {
+            if let Some(pack) = HistoryPack::parse(&name?) {
                 catalog.merge_pack(pack);
             }
         }
         Ok(catalog)
     }
 
-    /// Lists what [`Catalog::resume`] needs, which does not grow with the chain.
-    pub fn recent(&self, line: &TimelineAncestry) -> Result<Catalog, ArchiveError> {
+    /// Lists what [`ArchiveCatalog::resume`] needs, which does not grow with the chain.
+    pub fn recent_catalog(&self, line: &TimelineAncestry) -> Result<ArchiveCatalog, ArchiveError> {
         let mut catalog = self.bases(&mut Vec::new())?;
         if let Some(from) = catalog.recent_bases(line).first().map(|base| base.height()) {
             let stem = TimelineId::from(line.at(from)).stem(from);
@@ -671,7 +683,7 @@ impl Archive {
         Ok(disowned)
     }
 
-    /// Returns whether a timeline is in [`Catalog::disowned`], without listing the archive.
+    /// Returns whether a timeline is in [`ArchiveCatalog::disowned_timelines`], without listing the archive.
     pub fn is_disowned(&self, timeline: TimelineId) -> Result<bool, ArchiveError> {
         if timeline == Timeline::ORIGINAL.into() {
             return Ok(false);
@@ -712,18 +724,18 @@ impl Archive {
     /// `lost`.
     pub fn branches(
         &self,
-        catalog: &mut Catalog,
+        catalog: &mut ArchiveCatalog,
         lost: &mut Vec<ArchiveError>,
-    ) -> Result<Vec<Branch>, ArchiveError> {
+    ) -> Result<Vec<ArchivedTimeline>, ArchiveError> {
         let branch = |(id, end)| {
-            Ok(Branch {
+            Ok(ArchivedTimeline {
                 id,
-                end,
-                newest: self.newest_readable_block(catalog, id, lost)?,
-                is_disowned: catalog.disowned.contains(&id),
+                highest_listed_height: end,
+                newest_readable_block: self.newest_readable_block(catalog, id, lost)?,
+                is_disowned: catalog.disowned_timelines.contains(&id),
             })
         };
-        let branches = catalog.ends().into_iter().map(branch).collect();
+        let branches = catalog.timeline_ends().into_iter().map(branch).collect();
         for name in lost.iter().filter_map(ArchiveError::lost_object) {
             catalog.remove(name);
         }
@@ -733,20 +745,20 @@ impl Archive {
     /// Returns the end of a timeline's highest intact segment, or else of its highest base.
     fn newest_readable_block(
         &self,
-        catalog: &Catalog,
+        catalog: &ArchiveCatalog,
         timeline: TimelineId,
         lost: &mut Vec<ArchiveError>,
     ) -> Result<Option<ChainEndSummary>, ArchiveError> {
         let base = catalog
-            .bases
+            .base_snapshots
             .iter()
             .filter(|base| base.timeline() == timeline)
             .max_by_key(|base| base.height());
         let is_later = |segment: &&Segment| {
-            segment.timeline == timeline && Some(segment.last) > base.map(Base::height)
+            segment.timeline == timeline && Some(segment.last_height) > base.map(Base::height)
         };
         let mut segments: Vec<&Segment> = catalog.segments.iter().filter(is_later).collect();
-        segments.sort_by_key(|segment| segment.last);
+        segments.sort_by_key(|segment| segment.last_height);
 
         for segment in segments.into_iter().rev() {
             let read = self
@@ -773,11 +785,11 @@ fn unless_lost<T>(read: Result<T, ArchiveError>) -> Result<Option<T>, ArchiveErr
 fn segment_of(position: &ChainEndSummary, blocks: &[ServedBlock]) -> Segment {
     Segment {
         timeline: position.timelines.current().into(),
-        first: blocks
+        first_height: blocks
             .first()
             .map_or(position.height, |block| block.proof.height()),
-        last: position.height,
-        hash: position.hash,
+        last_height: position.height,
+        last_block_hash: position.hash,
     }
 }
 
@@ -790,12 +802,12 @@ fn json(value: &impl serde::Serialize) -> Vec<u8> {
 }
 
 /// A reader that writes everything it reads to `copy`.
-struct Tee<'a> {
+struct TeeReader<'a> {
     reader: &'a mut dyn Read,
     copy: &'a mut dyn Write,
 }
 
-impl Read for Tee<'_> {
+impl Read for TeeReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let length = self.reader.read(buffer)?;
         self.copy.write_all(&buffer[..length]).map(|()| length)

@@ -32,7 +32,7 @@ const HEIGHT_DIGITS: RangeInclusive<usize> = 12..=16;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TimelineId {
     /// The timeline's number, which is its first epoch.
-    pub epoch: Epoch,
+    pub first_epoch: Epoch,
     /// The first bytes of the hash of its first epoch record. They distinguish two restarts that
     /// have the same number.
     record_hash_prefix: u64,
@@ -47,7 +47,7 @@ impl From<Timeline> for TimelineId {
             .copied()
             .map_or(0, u64::from_be_bytes);
         Self {
-            epoch: timeline.first_epoch,
+            first_epoch: timeline.first_epoch,
             record_hash_prefix,
         }
     }
@@ -58,7 +58,7 @@ impl TimelineId {
     pub fn parse(text: &str) -> Option<Self> {
         let (epoch, record) = text.split_once('-')?;
         Some(Self {
-            epoch: Epoch(epoch.parse().ok()?),
+            first_epoch: Epoch(epoch.parse().ok()?),
             record_hash_prefix: u64::from_str_radix(record, 16).ok()?,
         })
     }
@@ -86,8 +86,10 @@ impl TimelineId {
 
 impl fmt::Display for TimelineId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name =
-            disowned::timeline_name(self.epoch, format_args!("{:016x}", self.record_hash_prefix));
+        let name = disowned::timeline_name(
+            self.first_epoch,
+            format_args!("{:016x}", self.record_hash_prefix),
+        );
         f.write_str(&name)
     }
 }
@@ -98,11 +100,11 @@ pub struct Segment {
     /// The timeline.
     pub timeline: TimelineId,
     /// Its first block.
-    pub first: Height,
+    pub first_height: Height,
     /// Its last block.
-    pub last: Height,
+    pub last_height: Height,
     /// Hash of the last block.
-    pub hash: Hash,
+    pub last_block_hash: Hash,
 }
 
 impl Segment {
@@ -110,15 +112,15 @@ impl Segment {
     pub fn name(&self) -> String {
         format!(
             "{}-{:012}-{}.age",
-            self.timeline.stem(self.last),
-            self.first.0,
-            self.hash
+            self.timeline.stem(self.last_height),
+            self.first_height.0,
+            self.last_block_hash
         )
     }
 
     /// Returns its heights.
     pub fn blocks(&self) -> BlockRanges {
-        BlockRanges::of(self.first, self.last)
+        BlockRanges::of(self.first_height, self.last_height)
     }
 
     /// Returns the segment's last block that belongs to the chain on `line`, or `None` if even its
@@ -128,11 +130,11 @@ impl Segment {
         let branch_points = line
             .0
             .iter()
-            .filter(|later| later.first_height > self.first)
+            .filter(|later| later.first_height > self.first_height)
             .map(|later| Height(later.first_height.0 - 1));
 
-        let starts_on_line = self.timeline == line.at(self.first).into();
-        starts_on_line.then(|| branch_points.fold(self.last, Height::min))
+        let starts_on_line = self.timeline == line.at(self.first_height).into();
+        starts_on_line.then(|| branch_points.fold(self.last_height, Height::min))
     }
 
     pub(crate) fn parse(name: &str) -> Option<Self> {
@@ -157,9 +159,9 @@ impl Segment {
         let first = next_height()?;
         let segment = Self {
             timeline,
-            first,
-            last,
-            hash: fields.next()?.parse().ok()?,
+            first_height: first,
+            last_height: last,
+            last_block_hash: fields.next()?.parse().ok()?,
         };
         (first <= last).then_some(segment)
     }
@@ -168,16 +170,16 @@ impl Segment {
 /// Consecutive blocks of one timeline with their receipts and revert reasons. Packs never expire,
 /// and may overlap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Pack(pub Segment);
+pub struct HistoryPack(pub Segment);
 
-impl Pack {
+impl HistoryPack {
     /// Returns the name of its object.
     pub fn name(&self) -> String {
         let Segment {
             timeline,
-            first,
-            last,
-            hash,
+            first_height: first,
+            last_height: last,
+            last_block_hash: hash,
         } = self.0;
         format!("{}-{:016}-{hash}.age", Self::stem(timeline, last), first.0)
     }
@@ -197,7 +199,7 @@ impl Pack {
     pub fn blocks_on(&self, line: &TimelineAncestry) -> BlockRanges {
         let last = self.0.end_on(line);
         last.map_or_else(BlockRanges::default, |last| {
-            BlockRanges::of(self.0.first, last)
+            BlockRanges::of(self.0.first_height, last)
         })
     }
 }
@@ -255,62 +257,64 @@ impl Base {
 
 /// The objects that lead to a block.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Route {
+pub struct RestoreRoute {
     /// Where it starts.
-    pub base: Base,
+    pub base_snapshot: Base,
     /// Segments, each with the last block that is taken from it.
-    pub legs: Vec<(Segment, Height)>,
+    pub segments_with_last_height: Vec<(Segment, Height)>,
 }
 
-impl Route {
+impl RestoreRoute {
     /// Returns the block to which it leads.
     pub fn end(&self) -> Height {
-        self.legs
+        self.segments_with_last_height
             .last()
-            .map_or(self.base.height(), |(_, last)| *last)
+            .map_or(self.base_snapshot.height(), |(_, last)| *last)
     }
 
     /// Returns the blocks in its base and its segments.
     pub fn blocks(&self) -> BlockRanges {
-        BlockRanges::of(self.base.holdings.oldest_block, self.end())
+        BlockRanges::of(self.base_snapshot.holdings.oldest_block, self.end())
     }
 
     /// Returns the hash of its last block, unless that lies inside a segment.
     pub fn hash(&self) -> Option<Hash> {
-        match self.legs.last() {
-            Some((segment, last)) => (segment.last == *last).then_some(segment.hash),
-            None => Some(self.base.holdings.chain_end.hash),
+        match self.segments_with_last_height.last() {
+            Some((segment, last)) => {
+                (segment.last_height == *last).then_some(segment.last_block_hash)
+            }
+            None => Some(self.base_snapshot.holdings.chain_end.hash),
         }
     }
 }
 
 /// The objects of an archive.
 #[derive(Clone, Debug, Default)]
-pub struct Catalog {
+pub struct ArchiveCatalog {
     /// Its bases.
-    pub bases: Vec<Base>,
+    pub base_snapshots: Vec<Base>,
     /// Its segments.
     pub segments: Vec<Segment>,
     /// Its packs.
-    pub packs: Vec<Pack>,
+    pub packs: Vec<HistoryPack>,
     /// The manifests that can be read, even where the snapshot cannot.
     pub manifests: Vec<Manifest>,
     /// The timelines that an operator has given up. Their objects are listed above too.
-    pub disowned: BTreeSet<TimelineId>,
+    pub disowned_timelines: BTreeSet<TimelineId>,
 }
 
-impl Catalog {
+impl ArchiveCatalog {
     /// A target above every block.
     pub const LATEST: Height = Height(u64::MAX);
 
     /// Returns each timeline with its highest block, whether or not a route leads there.
-    pub fn ends(&self) -> BTreeMap<TimelineId, Height> {
+    pub fn timeline_ends(&self) -> BTreeMap<TimelineId, Height> {
         let segment_ends = self
             .segments
             .iter()
-            .map(|segment| (segment.timeline, segment.last));
+            .map(|segment| (segment.timeline, segment.last_height));
         let base_ends = self
-            .bases
+            .base_snapshots
             .iter()
             .map(|base| (base.timeline(), base.height()));
 
@@ -325,12 +329,13 @@ impl Catalog {
     /// Returns the catalog without the objects of disowned timelines.
     #[must_use]
     pub fn live(&self) -> Self {
-        let is_live = |timeline: TimelineId| !self.disowned.contains(&timeline);
+        let is_live = |timeline: TimelineId| !self.disowned_timelines.contains(&timeline);
 
         let mut live = self.clone();
-        live.bases.retain(|base| is_live(base.timeline()));
+        live.base_snapshots.retain(|base| is_live(base.timeline()));
         live.segments.retain(|segment| is_live(segment.timeline));
-        live.packs.retain(|Pack(pack)| is_live(pack.timeline));
+        live.packs
+            .retain(|HistoryPack(pack)| is_live(pack.timeline));
         live
     }
 
@@ -339,19 +344,19 @@ impl Catalog {
     pub(crate) fn is_superseded(&self, timeline: TimelineId) -> bool {
         let live = self.live();
         // A timeline counts even if only a pack is left of it.
-        let pack_timelines = live.packs.iter().map(|Pack(pack)| pack.timeline);
-        live.ends()
+        let pack_timelines = live.packs.iter().map(|HistoryPack(pack)| pack.timeline);
+        live.timeline_ends()
             .into_keys()
             .chain(pack_timelines)
-            .any(|other| other != timeline && other.epoch >= timeline.epoch)
+            .any(|other| other != timeline && other.first_epoch >= timeline.first_epoch)
     }
 
     /// Returns the heights at which disowned timelines may need the state of `timeline`, in order
     /// to execute their own blocks.
     pub(crate) fn disowned_branch_points(&self, timeline: TimelineId) -> Vec<Height> {
         let may_descend =
-            |other: &&TimelineId| **other != timeline && other.epoch >= timeline.epoch;
-        let later = || self.disowned.iter().filter(may_descend);
+            |other: &&TimelineId| **other != timeline && other.first_epoch >= timeline.first_epoch;
+        let later = || self.disowned_timelines.iter().filter(may_descend);
 
         // If any disowned timeline needs its parent's state, keep all branch points: the parent
         // may be another disowned timeline, which needs the state at its own branch point.
@@ -369,7 +374,10 @@ impl Catalog {
     /// for.
     fn needs_parent_state(&self, timeline: TimelineId) -> bool {
         let archived = self.in_segments(timeline);
-        let own_bases = self.bases.iter().filter(|base| base.timeline() == timeline);
+        let own_bases = self
+            .base_snapshots
+            .iter()
+            .filter(|base| base.timeline() == timeline);
         let Some(lowest) = own_bases.clone().min_by_key(|base| base.height()) else {
             return !archived.is_empty();
         };
@@ -390,7 +398,7 @@ impl Catalog {
             .segments
             .iter()
             .filter(|segment| segment.timeline == timeline);
-        Vec::from_iter(own.map(|segment| [segment.first, segment.last])).into()
+        Vec::from_iter(own.map(|segment| [segment.first_height, segment.last_height])).into()
     }
 
     /// Returns the bases that a chain went through, the lowest first.
@@ -398,7 +406,7 @@ impl Catalog {
         let is_on_line = |base: &&Base| {
             line.includes_state_of(&base.holdings.chain_end.timelines, base.height())
         };
-        let mut bases: Vec<&Base> = self.bases.iter().filter(is_on_line).collect();
+        let mut bases: Vec<&Base> = self.base_snapshots.iter().filter(is_on_line).collect();
         bases.sort_by_key(|base| (base.height(), base.taken));
         bases
     }
@@ -411,14 +419,14 @@ impl Catalog {
         mut end: Height,
         target: Height,
     ) -> Vec<(Segment, Height)> {
-        let is_later = |segment: &&Segment| segment.last > end;
+        let is_later = |segment: &&Segment| segment.last_height > end;
         let mut segments: Vec<&Segment> = self.segments.iter().filter(is_later).collect();
-        segments.sort_by_key(|segment| (segment.first, Reverse(segment.last)));
+        segments.sort_by_key(|segment| (segment.first_height, Reverse(segment.last_height)));
 
         let mut legs = Vec::new();
         for segment in segments {
             let last = segment.end_on(line).map_or(end, |last| last.min(target));
-            if segment.first <= end.next() && last > end {
+            if segment.first_height <= end.next() && last > end {
                 legs.push((*segment, last));
                 end = last;
             }
@@ -427,21 +435,21 @@ impl Catalog {
     }
 
     /// Returns the route from a base that comes nearest to `target`.
-    pub fn route_from(&self, base: &Base, line: &TimelineAncestry, target: Height) -> Route {
-        Route {
-            base: base.clone(),
-            legs: self.legs(line, base.height(), target),
+    pub fn route_from(&self, base: &Base, line: &TimelineAncestry, target: Height) -> RestoreRoute {
+        RestoreRoute {
+            base_snapshot: base.clone(),
+            segments_with_last_height: self.legs(line, base.height(), target),
         }
     }
 
     /// Returns the route that comes nearest to `target`; of several, the shortest.
-    pub fn route(&self, line: &TimelineAncestry, target: Height) -> Option<Route> {
+    pub fn route(&self, line: &TimelineAncestry, target: Height) -> Option<RestoreRoute> {
         // Among equal routes, `max_by_key` returns the last, which starts at the highest base.
         self.bases_of(line)
             .into_iter()
             .filter(|base| base.height() <= target)
             .map(|base| self.route_from(base, line, target))
-            .max_by_key(Route::end)
+            .max_by_key(RestoreRoute::end)
     }
 
     /// Returns the blocks of a chain that are in packs.
@@ -449,12 +457,12 @@ impl Catalog {
         let ranges = self
             .packs
             .iter()
-            .filter_map(|Pack(pack)| Some([pack.first, pack.end_on(line)?]));
+            .filter_map(|HistoryPack(pack)| Some([pack.first_height, pack.end_on(line)?]));
         Vec::from_iter(ranges).into()
     }
 
     /// Returns the blocks of a chain that some manifest records as packed.
-    pub fn recorded(&self, line: &TimelineAncestry) -> BlockRanges {
+    pub fn recorded_packed_blocks(&self, line: &TimelineAncestry) -> BlockRanges {
         self.manifests
             .iter()
             .map(|manifest| shared_blocks(line, manifest.line(), &manifest.packed))
@@ -463,7 +471,8 @@ impl Catalog {
 
     /// Returns the blocks of a chain whose packs are gone.
     pub fn lost_packs(&self, line: &TimelineAncestry) -> BlockRanges {
-        self.recorded(line).without(&self.packed(line))
+        self.recorded_packed_blocks(line)
+            .without(&self.packed(line))
     }
 
     /// Returns the manifest of a base, with every block of its chain that is known to have been
@@ -472,7 +481,7 @@ impl Catalog {
         let line = &base.holdings.chain_end.timelines;
         Manifest {
             base: base.clone(),
-            packed: self.recorded(line).union(&self.packed(line)),
+            packed: self.recorded_packed_blocks(line).union(&self.packed(line)),
         }
     }
 
@@ -494,7 +503,7 @@ impl Catalog {
 
     /// Returns each base of a chain, the lowest first, with the segments that lead from it towards
     /// the next.
-    pub fn stages(&self, line: &TimelineAncestry) -> Vec<Route> {
+    pub fn routes_between_bases(&self, line: &TimelineAncestry) -> Vec<RestoreRoute> {
         let bases = self.bases_of(line);
         let ends = bases.iter().skip(1).map(|base| base.height());
         bases
@@ -507,9 +516,10 @@ impl Catalog {
     /// Returns the copies from which a chain's blocks and receipts can be restored: the packs, and
     /// each base, by its ID, with the segments that can be executed on its state.
     pub fn copies(&self, line: &TimelineAncestry) -> BlockCopies<String> {
-        let stages = self.stages(line).into_iter();
-        let mut copies =
-            BlockCopies::from_iter(stages.map(|stage| (stage.base.id.clone(), stage.blocks())));
+        let stages = self.routes_between_bases(line).into_iter();
+        let mut copies = BlockCopies::from_iter(
+            stages.map(|stage| (stage.base_snapshot.id.clone(), stage.blocks())),
+        );
         copies.add(PACKS.to_owned(), self.packed(line));
         copies
     }
@@ -525,7 +535,7 @@ impl Catalog {
     }
 
     /// Returns the heights of a chain that can be restored.
-    pub fn ranges(&self, line: &TimelineAncestry) -> Vec<RangeInclusive<Height>> {
+    pub fn restorable_ranges(&self, line: &TimelineAncestry) -> Vec<RangeInclusive<Height>> {
         let mut ranges: Vec<RangeInclusive<Height>> = Vec::new();
         for base in self.bases_of(line) {
             let is_covered = ranges
@@ -542,7 +552,7 @@ impl Catalog {
 
     /// Returns the gaps between restorable heights that show a lost segment of a chain's current
     /// timeline. Each is given as the restorable heights just below and just above it.
-    pub fn breaks(&self, line: &TimelineAncestry) -> Vec<(Height, Height)> {
+    pub fn lost_segment_gaps(&self, line: &TimelineAncestry) -> Vec<(Height, Height)> {
         let timeline = TimelineId::from(line.current());
         let history = self.history(line);
 
@@ -551,8 +561,8 @@ impl Catalog {
             // between them.
             let mut segments_in_gap = self.segments.iter().filter(|segment| {
                 segment.timeline == timeline
-                    && segment.first > below.next()
-                    && segment.first <= *above
+                    && segment.first_height > below.next()
+                    && segment.first_height <= *above
             });
             let lacks_history = !BlockRanges::of(*below, *above).without(&history).is_empty();
             if lacks_history {
@@ -562,11 +572,11 @@ impl Catalog {
             // Retention may have made the gap. It leaves a segment that reaches past a kept base,
             // and may stop anywhere below the timeline's oldest base.
             let is_own_below = |base: &Base| base.timeline() == timeline && base.height() <= *below;
-            self.bases.iter().any(is_own_below)
-                && segments_in_gap.any(|segment| segment.last <= *above)
+            self.base_snapshots.iter().any(is_own_below)
+                && segments_in_gap.any(|segment| segment.last_height <= *above)
         };
 
-        let ranges = self.ranges(line);
+        let ranges = self.restorable_ranges(line);
         let gaps = ranges
             .windows(2)
             .map(|pair| (*pair[0].end(), *pair[1].start()));
@@ -583,8 +593,10 @@ impl Catalog {
         let own = self
             .segments
             .iter()
-            .filter(|segment| segment.timeline == timeline && segment.first <= target);
-        let mut spans: Vec<_> = own.map(|segment| (segment.first, segment.last)).collect();
+            .filter(|segment| segment.timeline == timeline && segment.first_height <= target);
+        let mut spans: Vec<_> = own
+            .map(|segment| (segment.first_height, segment.last_height))
+            .collect();
         spans.sort_unstable();
 
         // The extra span just above `target` reveals a gap after the last segment.
@@ -602,7 +614,7 @@ impl Catalog {
     /// `oldest` on. Returns `None` if the writer needs a new base.
     ///
     /// Prefers the second newest base, so that a gap below the newest base is filled too.
-    pub fn resume(&self, line: &TimelineAncestry, oldest: Height) -> Option<Route> {
+    pub fn resume(&self, line: &TimelineAncestry, oldest: Height) -> Option<RestoreRoute> {
         self.recent_bases(line)
             .into_iter()
             .map(|base| self.route_from(base, line, Self::LATEST))
@@ -626,38 +638,51 @@ impl Catalog {
     pub fn merge(&mut self, segment: Segment) {
         let is_continued = |run: &mut Segment| {
             run.timeline == segment.timeline
-                && segment.first <= run.last.next()
-                && run.last <= segment.last
+                && segment.first_height <= run.last_height.next()
+                && run.last_height <= segment.last_height
                 && !self
-                    .bases
+                    .base_snapshots
                     .iter()
-                    .any(|base| (run.last..segment.last).contains(&base.height()))
+                    .any(|base| (run.last_height..segment.last_height).contains(&base.height()))
         };
         let run = self.segments.pop_if(is_continued);
-        let first = run.map_or(segment.first, |run| run.first.min(segment.first));
-        self.segments.push(Segment { first, ..segment });
+        let first = run.map_or(segment.first_height, |run| {
+            run.first_height.min(segment.first_height)
+        });
+        self.segments.push(Segment {
+            first_height: first,
+            ..segment
+        });
     }
 
     /// Adds a pack, and joins it to the previous entry if it continues that entry. Merged entries
     /// do not name real objects, but cover the same blocks.
-    pub fn merge_pack(&mut self, Pack(pack): Pack) {
-        let is_continued = |Pack(run): &mut Pack| {
-            run.timeline == pack.timeline && pack.first <= run.last.next() && run.last <= pack.last
+    pub fn merge_pack(&mut self, HistoryPack(pack): HistoryPack) {
+        let is_continued = |HistoryPack(run): &mut HistoryPack| {
+            run.timeline == pack.timeline
+                && pack.first_height <= run.last_height.next()
+                && run.last_height <= pack.last_height
         };
         let run = self.packs.pop_if(is_continued);
-        let first = run.map_or(pack.first, |Pack(run)| run.first.min(pack.first));
-        self.packs.push(Pack(Segment { first, ..pack }));
+        let first = run.map_or(pack.first_height, |HistoryPack(run)| {
+            run.first_height.min(pack.first_height)
+        });
+        self.packs.push(HistoryPack(Segment {
+            first_height: first,
+            ..pack
+        }));
     }
 
     /// Forgets an object; returns whether it was known.
     pub fn remove(&mut self, name: &str) -> bool {
-        let count =
-            |catalog: &Self| catalog.bases.len() + catalog.segments.len() + catalog.packs.len();
+        let count = |catalog: &Self| {
+            catalog.base_snapshots.len() + catalog.segments.len() + catalog.packs.len()
+        };
         let before = count(self);
         let segment = Segment::parse(name);
-        let pack = Pack::parse(name);
+        let pack = HistoryPack::parse(name);
 
-        self.bases.retain(|base| base.name() != name);
+        self.base_snapshots.retain(|base| base.name() != name);
         self.segments.retain(|other| Some(*other) != segment);
         self.packs.retain(|other| Some(*other) != pack);
         count(self) < before

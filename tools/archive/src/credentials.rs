@@ -13,8 +13,8 @@ use std::{
 };
 
 use axolotl_service::{
-    backup_url::{Bucket, is_endpoint},
-    http_client::{Trust, trusting},
+    backup_url::{S3Location, is_endpoint},
+    http_client::{TlsTrust, trusting},
     tls::CertificateFault,
     user_file,
     user_file::value::comma_separated,
@@ -112,15 +112,15 @@ type Values = BTreeMap<String, Zeroizing<String>>;
 
 /// The key, address, CA and proxy of a bucket, and where they came from.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub struct Credentials {
+pub struct BucketCredentials {
     effective_values: Values,
     /// The environment's values, kept for the next reading of the file.
     environment_values: Values,
     /// The file, and a description of its form.
-    file: Option<(PathBuf, &'static str)>,
+    file_and_format: Option<(PathBuf, &'static str)>,
 }
 
-impl Credentials {
+impl BucketCredentials {
     /// Reads the file, if there is one, and takes missing settings from the environment. With a
     /// file, no part of the access key comes from the environment.
     ///
@@ -147,7 +147,7 @@ impl Credentials {
             let profile = variable(PROFILE).filter(|name| !name.is_empty());
             let (values, form) = file::parse(&Zeroizing::new(text), profile.as_deref())?;
             credentials.effective_values = values;
-            credentials.file = Some((path.to_owned(), form));
+            credentials.file_and_format = Some((path.to_owned(), form));
         }
 
         // With a file, skip the first group, which is the access key.
@@ -167,7 +167,7 @@ impl Credentials {
 
     /// Reads the file again, unless it is a pipe.
     pub(crate) fn read_again(&self) -> Result<Self, CredentialsError> {
-        match &self.file {
+        match &self.file_and_format {
             Some((path, _)) if path.is_file() => Self::read(Some(path), &|name| {
                 Some(self.environment_values.get(name)?.to_string())
             }),
@@ -179,7 +179,7 @@ impl Credentials {
     ///
     /// # Errors
     /// When the key is incomplete, or a value is invalid.
-    pub fn check(&self, bucket: &Bucket) -> Result<(), CredentialsError> {
+    pub fn check(&self, bucket: &S3Location) -> Result<(), CredentialsError> {
         self.builder(bucket).map(drop)
     }
 
@@ -192,10 +192,10 @@ impl Credentials {
     }
 
     /// Returns the builder of a client that sends each request once.
-    pub(crate) fn client(&self, bucket: &Bucket) -> Result<AmazonS3Builder, ArchiveError> {
+    pub(crate) fn client(&self, bucket: &S3Location) -> Result<AmazonS3Builder, ArchiveError> {
         let ca = self
             .first(&[CA])
-            .map(|file| Trust::from_file(file.as_ref(), |_| None));
+            .map(|file| TlsTrust::from_file(file.as_ref(), |_| None));
         let trust = ca
             .transpose()
             .map_err(CredentialsError::from)?
@@ -216,7 +216,7 @@ impl Credentials {
             }
         }
 
-        let connector = Connector(http.build().map_err(ArchiveError::storage)?);
+        let connector = ObjectStoreHttpConnector(http.build().map_err(ArchiveError::storage)?);
         let retry = RetryConfig {
             max_retries: 0,
             ..RetryConfig::default()
@@ -227,7 +227,7 @@ impl Credentials {
             .with_retry(retry))
     }
 
-    fn builder(&self, bucket: &Bucket) -> Result<AmazonS3Builder, CredentialsError> {
+    fn builder(&self, bucket: &S3Location) -> Result<AmazonS3Builder, CredentialsError> {
         // `object_store` panics on a value that is not valid in a header or URL.
         let checked = |name, value: &str| {
             if value.bytes().all(|byte| byte.is_ascii_graphic()) {
@@ -236,7 +236,7 @@ impl Credentials {
                 Err(CredentialsError::Invalid { name })
             }
         };
-        let required = |name| match (self.first(&[name]), &self.file) {
+        let required = |name| match (self.first(&[name]), &self.file_and_format) {
             // Quotes and separators are left over from a syntax that the file's parser does not
             // know. Check only the key ID, because a secret may contain such characters.
             (Some(value), _) if name == KEY_ID && value.contains(['"', '\'', ',', ';']) => {
@@ -268,15 +268,15 @@ impl Credentials {
         if let Some(region) = bucket.region.as_deref().or(self.first(&REGIONS)) {
             builder = builder.with_region(checked(REGIONS[0], region)?);
         }
-        Ok(builder.with_bucket_name(&bucket.name))
+        Ok(builder.with_bucket_name(&bucket.bucket_name))
     }
 }
 
 /// Gives `object_store` our HTTP client, which works in an image without CA certificates.
 #[derive(Debug)]
-struct Connector(reqwest::Client);
+struct ObjectStoreHttpConnector(reqwest::Client);
 
-impl HttpConnector for Connector {
+impl HttpConnector for ObjectStoreHttpConnector {
     fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
         Ok(HttpClient::new(self.0.clone()))
     }

@@ -5,7 +5,7 @@ use std::fmt::Display;
 use axolotl_common::{Hash, Height};
 use axolotl_files::FileError;
 
-use crate::{CredentialsError, SpaceError, key::KEY};
+use crate::{BackupSpaceError, CredentialsError, key::KEY};
 
 /// Why an archive cannot be read or written.
 #[derive(Debug, thiserror::Error)]
@@ -135,11 +135,11 @@ impl From<FileError> for ArchiveError {
     }
 }
 
-impl From<SpaceError> for ArchiveError {
-    fn from(error: SpaceError) -> Self {
+impl From<BackupSpaceError> for ArchiveError {
+    fn from(error: BackupSpaceError) -> Self {
         match error {
-            SpaceError::File(error) => error.into(),
-            SpaceError::NoSpace { free, reserved, .. } => Self::Full { free, reserved },
+            BackupSpaceError::File(error) => error.into(),
+            BackupSpaceError::NoSpace { free, reserved, .. } => Self::Full { free, reserved },
         }
     }
 }

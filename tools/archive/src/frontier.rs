@@ -10,15 +10,15 @@ use axolotl_common::{CommitCertificate, Epoch, Hash, Height, registry_api::Backu
 
 use crate::{Archive, ArchiveError, Segment, TimelineId, catalog::BLOCKS};
 
-/// Follows the end of an archive. After the first [`Self::look`], the cost depends only on what
+/// Follows the end of an archive. After the first [`Self::poll_end`], the cost depends only on what
 /// other processes have written since.
-pub struct FrontierWatch {
+pub struct ArchiveEndWatcher {
     archive: Arc<Archive>,
     newest_position: Option<ChainEndSummary>,
     /// The last report, and the registry's epoch that it was made for.
     last_report: Option<(Epoch, BackupArchiveEnd)>,
     /// Whether this process has archived blocks that no report includes.
-    has_skipped_blocks: bool,
+    has_unreported_blocks: bool,
 }
 
 /// Returns the key by which positions are ordered.
@@ -30,14 +30,14 @@ fn rank(position: &ChainEndSummary) -> (TimelineId, Height, Epoch) {
     )
 }
 
-impl FrontierWatch {
+impl ArchiveEndWatcher {
     /// Starts without knowledge of the archive.
     pub fn new(archive: Arc<Archive>) -> Self {
         Self {
             archive,
             newest_position: None,
             last_report: None,
-            has_skipped_blocks: false,
+            has_unreported_blocks: false,
         }
     }
 
@@ -47,7 +47,7 @@ impl FrontierWatch {
     }
 
     /// Returns the timelines that lead to the latest one.
-    pub fn line(&self) -> Option<&TimelineAncestry> {
+    pub fn ancestry(&self) -> Option<&TimelineAncestry> {
         self.newest_position
             .as_ref()
             .map(|newest| &newest.timelines)
@@ -55,14 +55,14 @@ impl FrontierWatch {
 
     /// Lets the next look skip everything up to a position that this process has archived.
     pub fn skip_to(&mut self, position: &ChainEndSummary) {
-        self.has_skipped_blocks = true;
+        self.has_unreported_blocks = true;
         self.note(position);
     }
 
     /// Includes the skipped blocks in the next report. An archiver on another machine survives
     /// when the site is reverted to an earlier state, and must then report its own blocks too.
     pub fn rewind(&mut self) {
-        if self.has_skipped_blocks {
+        if self.has_unreported_blocks {
             *self = Self::new(Arc::clone(&self.archive));
         }
     }
@@ -78,7 +78,10 @@ impl FrontierWatch {
     /// # Errors
     /// When the storage fails.
     pub fn disown(&mut self, number: Epoch) -> Result<bool, ArchiveError> {
-        let Some(timeline) = self.timeline().filter(|timeline| timeline.epoch == number) else {
+        let Some(timeline) = self
+            .timeline()
+            .filter(|timeline| timeline.first_epoch == number)
+        else {
             return Ok(false);
         };
         self.archive.disown(timeline)?;
@@ -91,7 +94,7 @@ impl FrontierWatch {
     ///
     /// # Errors
     /// When the storage fails.
-    pub fn look(&mut self, epoch: Epoch) -> Result<BackupArchiveEnd, ArchiveError> {
+    pub fn poll_end(&mut self, epoch: Epoch) -> Result<BackupArchiveEnd, ArchiveError> {
         let before = self.newest_position.clone();
         let found = self.find(epoch);
         // Roll back on failure, or the next call would skip blocks that were never reported.
@@ -108,7 +111,7 @@ impl FrontierWatch {
     fn find(&mut self, epoch: Epoch) -> Result<BackupArchiveEnd, ArchiveError> {
         let before = self.newest_position.as_ref().map(rank);
         if self.last_report.is_none() {
-            for base in self.archive.bases(&mut Vec::new())?.live().bases {
+            for base in self.archive.bases(&mut Vec::new())?.live().base_snapshots {
                 self.note(&base.holdings.chain_end);
             }
         }
@@ -129,7 +132,7 @@ impl FrontierWatch {
         let is_later = |other: Epoch| other > epoch;
         let evidence = match &self.last_report {
             _ if last_certificate.is_some() && !is_later(newest.epoch) => BackupArchiveEnd {
-                timeline: rank(newest).0.epoch,
+                timeline: rank(newest).0.first_epoch,
                 certificate: last_certificate.clone(),
                 ..BackupArchiveEnd::default()
             },
@@ -204,8 +207,10 @@ impl FrontierWatch {
 ///
 /// The cost grows with the length of the chain only if the chain is an old copy.
 fn end_of_epoch(archive: &Archive, epoch: Epoch) -> Result<BackupArchiveEnd, ArchiveError> {
-    let bases = archive.bases(&mut Vec::new())?.live().bases;
-    let bases = bases.iter().filter(|base| base.timeline().epoch <= epoch);
+    let bases = archive.bases(&mut Vec::new())?.live().base_snapshots;
+    let bases = bases
+        .iter()
+        .filter(|base| base.timeline().first_epoch <= epoch);
     let Some(base) = bases.max_by_key(|base| (base.timeline(), base.height())) else {
         return Ok(BackupArchiveEnd::default());
     };
@@ -214,18 +219,18 @@ fn end_of_epoch(archive: &Archive, epoch: Epoch) -> Result<BackupArchiveEnd, Arc
     let catalog = if position.epoch > epoch {
         archive.catalog(&mut Vec::new())?
     } else {
-        archive.recent(&position.timelines)?
+        archive.recent_catalog(&position.timelines)?
     };
 
     // Keep only the segments of the latest timeline that started in `epoch` or before.
     let mut segments = catalog.live().segments;
-    let timelines = segments.iter().map(|segment| segment.timeline.epoch);
+    let timelines = segments.iter().map(|segment| segment.timeline.first_epoch);
     let timeline = timelines
         .filter(|timeline| *timeline <= epoch)
         .max()
         .unwrap_or_default();
-    segments.retain(|segment| segment.timeline.epoch == timeline);
-    segments.sort_by_key(|segment| segment.last);
+    segments.retain(|segment| segment.timeline.first_epoch == timeline);
+    segments.sort_by_key(|segment| segment.last_height);
 
     // Binary search for the end of `epoch`, starting with the last segment.
     let mut last_up_to_epoch = None;
@@ -288,7 +293,7 @@ pub(crate) fn compare_blocks(
     {
         // A segment with the expected hash in its name agrees, and need not be read.
         let Some(segment) = Segment::parse(&name?)
-            .filter(|segment| expected_hash(segment.last) != Some(segment.hash))
+            .filter(|segment| expected_hash(segment.last_height) != Some(segment.last_block_hash))
         else {
             continue;
         };

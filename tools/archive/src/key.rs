@@ -70,12 +70,12 @@ pub(crate) fn is_damaged_copy(found: &[u8], intact: &[u8]) -> bool {
 }
 
 /// The key of one chain's archive.
-pub(crate) struct Key {
-    identity: Identity,
-    pub(crate) genesis: Hash,
+pub(crate) struct ArchiveKey {
+    age_identity: Identity,
+    pub(crate) genesis_hash: Hash,
 }
 
-impl Key {
+impl ArchiveKey {
     /// Generates a key, and returns its object.
     pub(crate) fn generate(genesis: Hash, password: &str) -> Vec<u8> {
         #[allow(
@@ -110,8 +110,8 @@ impl Key {
                 .strip_prefix(&format!("{HEADING}\n{GENESIS}"))?
                 .split_once('\n')?;
             Some(Self {
-                identity: identity.trim().parse().ok()?,
-                genesis: genesis.parse().ok()?,
+                age_identity: identity.trim().parse().ok()?,
+                genesis_hash: genesis.parse().ok()?,
             })
         };
         parse().ok_or(ArchiveError::Version)
@@ -119,11 +119,11 @@ impl Key {
 
     /// Returns a value that identifies this key, and survives a change of the password.
     pub(crate) fn fingerprint(&self) -> Hash {
-        Hash::sha256(format!("{HEADING}\n{}", self.identity.to_public()).as_bytes())
+        Hash::sha256(format!("{HEADING}\n{}", self.age_identity.to_public()).as_bytes())
     }
 
     pub(crate) fn writer<W: Write>(&self, object: W) -> io::Result<FrameEncoder<StreamWriter<W>>> {
-        let recipient = self.identity.to_public();
+        let recipient = self.age_identity.to_public();
         let encryptor =
             Encryptor::with_recipients(iter::once(&recipient as _)).map_err(io::Error::other)?;
         let frames = FrameInfo::new().block_size(BlockSize::Max256KB);
@@ -134,7 +134,7 @@ impl Key {
     }
 
     pub(crate) fn reader<R: Read>(&self, object: R) -> Result<impl Read, DecryptError> {
-        let plain = Decryptor::new(object)?.decrypt(iter::once(&self.identity as _))?;
+        let plain = Decryptor::new(object)?.decrypt(iter::once(&self.age_identity as _))?;
         Ok(FrameDecoder::new(TruncationGuard(plain)))
     }
 }
@@ -156,13 +156,13 @@ mod tests {
     use axolotl_service::backup_url::BackupUrl;
 
     use super::*;
-    use crate::{Archive, Credentials, Store};
+    use crate::{Archive, ArchiveStore, BucketCredentials};
 
     #[tokio::test(flavor = "multi_thread")]
     async fn only_a_new_archive_refuses_a_comment_as_its_password() {
         let (directory, genesis) = (tempfile::tempdir().unwrap(), Hash([1; 32]));
         let url = BackupUrl::Directory(directory.path().to_owned());
-        let store = || Store::create(&url, &Credentials::default()).unwrap();
+        let store = || ArchiveStore::create(&url, &BucketCredentials::default()).unwrap();
         for line in [
             "# backup",
             "#of the backup",
@@ -181,7 +181,7 @@ mod tests {
             check_new_password(line).unwrap();
         }
         store()
-            .put_new(KEY, Key::generate(genesis, "# backup"))
+            .put_new(KEY, ArchiveKey::generate(genesis, "# backup"))
             .unwrap();
         Archive::create(store(), "# backup", genesis).unwrap();
     }

@@ -11,7 +11,7 @@
 //! | `bases/ID.snapshot.age` | a base: a snapshot file; since 0.6 without older blocks |
 //! | `bases/ID.json.age` | its [`Manifest`], written last, and again when the packs reach further |
 //! | `blocks/TIMELINE/GROUP/LAST-FIRST-HASH.age` | a [`Segment`]: borsh of its position (JSON) and its blocks |
-//! | `packs/TIMELINE/LAST-FIRST-HASH.age` | a [`Pack`]: its version (1), and borsh of its blocks with their results |
+//! | `packs/TIMELINE/LAST-FIRST-HASH.age` | a [`HistoryPack`]: its version (1), and borsh of its blocks with their results |
 //! | `registry/TIMELINE/NUMBER.age` | the registry's backup, with the settings |
 //! | `disowned/TIMELINE.age` | its own name: the operator has given this timeline up; written again with each base |
 //!
@@ -35,17 +35,17 @@ mod store;
 mod verify;
 mod writer;
 
-pub use archive::{Archive, Branch};
-pub use catalog::{Base, Catalog, Pack, Route, Segment, TimelineId};
-pub use credentials::{Credentials, CredentialsError};
+pub use archive::{Archive, ArchivedTimeline};
+pub use catalog::{ArchiveCatalog, Base, HistoryPack, RestoreRoute, Segment, TimelineId};
+pub use credentials::{BucketCredentials, CredentialsError};
 pub use error::ArchiveError;
-pub use frontier::{FrontierWatch, compare};
+pub use frontier::{ArchiveEndWatcher, compare};
 pub use key::check_new_password;
 pub use manifest::{Manifest, forget_lost_packs, record_packs};
 pub use pack::{PackWriter, intact_packs, read_pack};
-pub use retention::{Expired, retain};
-pub use scrub::{Damage, Finding, Hole, Scrub};
-pub use space::{SpaceError, check_space};
-pub use store::Store;
-pub use verify::Verifier;
-pub use writer::{SegmentWriter, WriteError};
+pub use retention::{ExpiredObjects, retain};
+pub use scrub::{ArchiveDamage, ArchiveHole, ArchiveScrubFinding, ArchiveScrubber};
+pub use space::{BackupSpaceError, check_space};
+pub use store::ArchiveStore;
+pub use verify::ArchiveVerifier;
+pub use writer::{SegmentWriteError, SegmentWriter};

@@ -9,7 +9,7 @@ use axolotl_chain::TimelineAncestry;
 use axolotl_common::BlockRanges;
 use serde::{Deserialize, Serialize};
 
-use crate::{Archive, ArchiveError, Base, Catalog};
+use crate::{Archive, ArchiveCatalog, ArchiveError, Base};
 
 /// The content of `bases/ID.json.age`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -50,7 +50,7 @@ impl Manifest {
 pub fn record_packs(
     archive: &Archive,
     line: &TimelineAncestry,
-    catalog: &mut Catalog,
+    catalog: &mut ArchiveCatalog,
 ) -> Result<(), ArchiveError> {
     if catalog.updated_manifest(line).is_none() {
         return Ok(());
@@ -59,7 +59,7 @@ pub fn record_packs(
     // List the bases again, because `catalog` may be hours old. A base that has expired in the
     // meantime must not get a new manifest.
     let current = archive.bases(&mut Vec::new())?;
-    catalog.bases = current.bases;
+    catalog.base_snapshots = current.base_snapshots;
     catalog.manifests = current.manifests;
 
     if let Some(manifest) = catalog.updated_manifest(line) {
@@ -75,7 +75,7 @@ pub fn record_packs(
 /// # Errors
 /// When the storage fails.
 pub fn forget_lost_packs(archive: &Archive) -> Result<BlockRanges, ArchiveError> {
-    let catalog = archive.outline()?;
+    let catalog = archive.merged_catalog()?;
     let mut forgotten = BlockRanges::default();
     for manifest in &catalog.manifests {
         let lost = manifest.packed.without(&catalog.packed(manifest.line()));

@@ -9,7 +9,8 @@ use axolotl_common::{BlockRanges, FinalityProof, Height};
 use axolotl_ledger::ChainSpec;
 
 use crate::{
-    Archive, ArchiveError, Pack, Segment, WriteError, catalog::PACKS, compare, writer::position_on,
+    Archive, ArchiveError, HistoryPack, Segment, SegmentWriteError, catalog::PACKS, compare,
+    writer::position_on,
 };
 
 const VERSION: u8 = 1;
@@ -24,16 +25,16 @@ type Entry = (Vec<u8>, FinalityProof, BlockResults);
 /// receipts, so that the archive's key vouches for them afterwards.
 pub struct PackWriter<'a> {
     archive: &'a Archive,
-    line: &'a TimelineAncestry,
-    history: HistoryVerifier,
+    ancestry: &'a TimelineAncestry,
+    history_verifier: HistoryVerifier,
     remaining_heights: RangeInclusive<Height>,
     /// The damaged pack that this writer replaces, under the same name.
-    replaced_pack: Option<Pack>,
+    replaced_pack: Option<HistoryPack>,
     pending_blocks: Vec<Entry>,
     pending_bytes: usize,
     /// The position of the last pending block.
     last_position: Option<ChainEndSummary>,
-    written_packs: Vec<Pack>,
+    written_packs: Vec<HistoryPack>,
 }
 
 impl<'a> PackWriter<'a> {
@@ -46,8 +47,8 @@ impl<'a> PackWriter<'a> {
     ) -> Self {
         Self {
             archive,
-            line,
-            history: HistoryVerifier::new(spec),
+            ancestry: line,
+            history_verifier: HistoryVerifier::new(spec),
             remaining_heights: wanted,
             replaced_pack: None,
             pending_blocks: Vec::new(),
@@ -63,12 +64,12 @@ impl<'a> PackWriter<'a> {
         archive: &'a Archive,
         spec: Arc<ChainSpec>,
         line: &'a TimelineAncestry,
-        pack: Pack,
+        pack: HistoryPack,
     ) -> Self {
         let last = pack.blocks_on(line).last().unwrap_or_default();
         Self {
             replaced_pack: Some(pack),
-            ..Self::new(archive, spec, line, pack.0.first..=last)
+            ..Self::new(archive, spec, line, pack.0.first_height..=last)
         }
     }
 
@@ -90,25 +91,25 @@ impl<'a> PackWriter<'a> {
         &mut self,
         block: RawBlock,
         results: Option<BlockResults>,
-    ) -> Result<(), WriteError> {
+    ) -> Result<(), SegmentWriteError> {
         let height = block.proof.height();
         let next = self.first();
         let Some(results) = results.filter(|_| height >= next) else {
-            return Ok(self.history.follow(&block)?);
+            return Ok(self.history_verifier.follow(&block)?);
         };
 
         // A new pack may start late: the node may have pruned the first blocks since it was chosen.
         let may_skip = self.replaced_pack.is_none() && self.pending_blocks.is_empty();
         if !self.remaining_heights.contains(&height) || (height > next && !may_skip) {
-            return Err(WriteError::Gap(next));
+            return Err(SegmentWriteError::Gap(next));
         }
 
-        self.history
+        self.history_verifier
             .follow_with_receipts(&block, &results.encoded_receipts)?;
-        let position = position_on(self.line, &self.history)?;
+        let position = position_on(self.ancestry, &self.history_verifier)?;
 
         // A pack holds blocks of only one timeline.
-        let begins_timeline = self.line.at(height) != self.line.at(Height(height.0 - 1));
+        let begins_timeline = self.ancestry.at(height) != self.ancestry.at(Height(height.0 - 1));
         if begins_timeline {
             self.flush()?;
         }
@@ -133,11 +134,11 @@ impl<'a> PackWriter<'a> {
         else {
             return Ok(());
         };
-        let pack = Pack(Segment {
+        let pack = HistoryPack(Segment {
             timeline: position.timelines.current().into(),
-            first: first.height(),
-            last: position.height,
-            hash: position.hash,
+            first_height: first.height(),
+            last_height: position.height,
+            last_block_hash: position.hash,
         });
 
         // Refuse blocks from a fork: retention would mistake the pack for a copy of the true
@@ -145,7 +146,7 @@ impl<'a> PackWriter<'a> {
         compare(self.archive, position)?;
         let differs_from_replaced = self
             .replaced_pack
-            .is_some_and(|old| old.0.last == pack.0.last && old != pack);
+            .is_some_and(|old| old.0.last_height == pack.0.last_height && old != pack);
         if differs_from_replaced {
             return Err(ArchiveError::Forked(position.height));
         }
@@ -166,7 +167,7 @@ impl<'a> PackWriter<'a> {
     ///
     /// # Errors
     /// When the storage fails, or the archive holds other blocks.
-    pub fn finish(mut self) -> Result<Vec<Pack>, ArchiveError> {
+    pub fn finish(mut self) -> Result<Vec<HistoryPack>, ArchiveError> {
         self.flush()?;
         Ok(self.written_packs)
     }
@@ -176,17 +177,20 @@ impl<'a> PackWriter<'a> {
 ///
 /// # Errors
 /// When it is missing or damaged, or the storage fails.
-pub fn read_pack(archive: &Archive, pack: &Pack) -> Result<Vec<UnverifiedBlock>, ArchiveError> {
+pub fn read_pack(
+    archive: &Archive,
+    pack: &HistoryPack,
+) -> Result<Vec<UnverifiedBlock>, ArchiveError> {
     let name = pack.name();
     let bytes = archive.read_all(archive.store.download(&name)?)?;
 
-    let Pack(expected) = pack;
+    let HistoryPack(expected) = pack;
     let matches_name = |entries: &Vec<Entry>| {
         let proofs = || entries.iter().map(|(_, proof, _)| proof);
         proofs()
             .map(|proof| proof.height().0)
-            .eq(expected.first.0..=expected.last.0)
-            && proofs().next_back().and_then(FinalityProof::block) == Some(expected.hash)
+            .eq(expected.first_height.0..=expected.last_height.0)
+            && proofs().next_back().and_then(FinalityProof::block) == Some(expected.last_block_hash)
     };
     let entries = bytes
         .strip_prefix(&[VERSION])

@@ -7,12 +7,13 @@ use std::{io, num::NonZeroUsize};
 use axolotl_chain::TimelineAncestry;
 use axolotl_common::{BlockRanges, Height};
 
-pub use self::expired::Expired;
+pub use self::expired::ExpiredObjects;
 use crate::{
-    Archive, ArchiveError, Base, Catalog, Pack, Segment, TimelineId, catalog::BASES, intact_packs,
+    Archive, ArchiveCatalog, ArchiveError, Base, HistoryPack, Segment, TimelineId, catalog::BASES,
+    intact_packs,
 };
 
-/// Applies [`Expired`]. Its memory does not grow with the number of segments or packs.
+/// Applies [`ExpiredObjects`]. Its memory does not grow with the number of segments or packs.
 ///
 /// # Errors
 /// When the storage fails, or an object that would become the only copy is damaged. Nothing is lost
@@ -25,8 +26,8 @@ pub fn retain(
     let timeline = TimelineId::from(line.current());
     archive.remove_unfinished(BASES);
 
-    let mut catalog = archive.outline()?;
-    let mut expired = Expired::of(&catalog, line, keep);
+    let mut catalog = archive.merged_catalog()?;
+    let mut expired = ExpiredObjects::of(&catalog, line, keep);
     let mut expiring_blocks = blocks_in(&expired, &catalog, timeline);
 
     // The plan relies on packs, so read them. If any is damaged, plan again with only the packs
@@ -37,14 +38,16 @@ pub fn retain(
         .without(&packed);
     if !in_damaged_packs.is_empty() {
         catalog.packs = restrict_packs(&catalog.packs, &packed);
-        expired = Expired::of(&catalog, line, keep);
+        expired = ExpiredObjects::of(&catalog, line, keep);
         expiring_blocks = blocks_in(&expired, &catalog, timeline);
     }
     let Some(lowest) = expiring_blocks.first() else {
         return Ok(());
     };
 
-    catalog.bases.retain(|base| !expired.bases.contains(base));
+    catalog
+        .base_snapshots
+        .retain(|base| !expired.base_snapshots.contains(base));
     read_back(
         archive,
         &catalog,
@@ -55,10 +58,17 @@ pub fn retain(
 
     // Delete manifests first, so that an interruption leaves no listed base that lacks a part.
     let store = &archive.store;
-    store.delete(expired.bases.iter().map(Base::manifest_name).collect())?;
-    store.delete(expired.bases.iter().map(Base::name).collect())?;
+    store.delete(
+        expired
+            .base_snapshots
+            .iter()
+            .map(Base::manifest_name)
+            .collect(),
+    )?;
+    store.delete(expired.base_snapshots.iter().map(Base::name).collect())?;
     archive.visit_segment_batches(timeline, lowest, |mut batch| {
-        let has_more = batch.last().map(|segment| segment.last) <= expired.blocks.last();
+        let has_more =
+            batch.last().map(|segment| segment.last_height) <= expired.block_ranges.last();
         batch.retain(|segment| expired.includes(&segment.blocks()));
         store.delete(batch.iter().map(Segment::name).collect())?;
         Ok(has_more)
@@ -66,22 +76,28 @@ pub fn retain(
 }
 
 /// Returns the blocks in the objects that are about to be deleted.
-fn blocks_in(expired: &Expired, catalog: &Catalog, timeline: TimelineId) -> BlockRanges {
-    let of_segments = catalog.in_segments(timeline).intersection(&expired.blocks);
+fn blocks_in(
+    expired: &ExpiredObjects,
+    catalog: &ArchiveCatalog,
+    timeline: TimelineId,
+) -> BlockRanges {
+    let of_segments = catalog
+        .in_segments(timeline)
+        .intersection(&expired.block_ranges);
     expired
-        .bases
+        .base_snapshots
         .iter()
         .fold(of_segments, |all, base| all.union(&base.blocks()))
 }
 
 /// Cuts merged packs down to these blocks.
-fn restrict_packs(merged: &[Pack], blocks: &BlockRanges) -> Vec<Pack> {
+fn restrict_packs(merged: &[HistoryPack], blocks: &BlockRanges) -> Vec<HistoryPack> {
     let mut runs = Vec::new();
-    for Pack(run) in merged {
+    for HistoryPack(run) in merged {
         runs.extend(run.blocks().intersection(blocks).iter().map(|part| {
-            Pack(Segment {
-                first: Height(*part.start()),
-                last: Height(*part.end()),
+            HistoryPack(Segment {
+                first_height: Height(*part.start()),
+                last_height: Height(*part.end()),
                 ..*run
             })
         }));
@@ -93,14 +109,14 @@ fn restrict_packs(merged: &[Pack], blocks: &BlockRanges) -> Vec<Pack> {
 /// that stand in for `unpacked` blocks.
 fn read_back(
     archive: &Archive,
-    remaining: &Catalog,
+    remaining: &ArchiveCatalog,
     line: &TimelineAncestry,
     keep: NonZeroUsize,
     mut unpacked: BlockRanges,
 ) -> Result<(), ArchiveError> {
-    let mut stages = remaining.stages(line);
-    stages.retain(|stage| stage.base.timeline() == line.current().into());
-    let bases = || stages.iter().rev().map(|stage| &stage.base);
+    let mut stages = remaining.routes_between_bases(line);
+    stages.retain(|stage| stage.base_snapshot.timeline() == line.current().into());
+    let bases = || stages.iter().rev().map(|stage| &stage.base_snapshot);
 
     let oldest_kept = bases().nth(keep.get() - 1);
     let others = bases().filter(|base| Some(*base) != oldest_kept);
@@ -113,9 +129,9 @@ fn read_back(
 
     // The blocks that remain are only in segments, which need the state of the base below them.
     for stage in &stages {
-        let stage_blocks = BlockRanges::of(stage.base.height(), stage.end());
+        let stage_blocks = BlockRanges::of(stage.base_snapshot.height(), stage.end());
         if let Some(top) = unpacked.intersection(&stage_blocks).last() {
-            read_through(archive, &stage.base, line, top)?;
+            read_through(archive, &stage.base_snapshot, line, top)?;
         }
     }
     Ok(())
@@ -135,9 +151,9 @@ fn read_through(
     let mut end = base.height();
     if end < target {
         archive.visit_segment_batches(base.timeline(), end, |segments| {
-            let batch = Catalog {
+            let batch = ArchiveCatalog {
                 segments,
-                ..Catalog::default()
+                ..ArchiveCatalog::default()
             };
             let legs = batch.legs(line, end, target);
             for download in archive

@@ -17,8 +17,8 @@ use axolotl_common::{BlockCopies, BlockRanges, Height};
 use axolotl_ledger::ChainSpec;
 
 use crate::{
-    Archive, ArchiveError, Base, Pack, Segment, TimelineId, catalog::BASES, intact_packs, key::KEY,
-    read_pack, verify::verify_base,
+    Archive, ArchiveError, Base, HistoryPack, Segment, TimelineId, catalog::BASES, intact_packs,
+    key::KEY, read_pack, verify::verify_base,
 };
 
 /// Each request is paced as if it read this many bytes more.
@@ -29,16 +29,16 @@ const PACKS_PER_PASS: usize = 64;
 
 /// Blocks of the current timeline that must be written again.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Hole {
+pub struct ArchiveHole {
     /// Their heights.
     pub heights: RangeInclusive<Height>,
     /// The damaged object; `None` for a gap.
-    pub segment: Option<Segment>,
+    pub damaged_segment: Option<Segment>,
 }
 
 /// What needs a repair.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Damage {
+pub enum ArchiveDamage {
     /// The genesis document.
     Genesis,
     /// The newest backup of the registry.
@@ -51,39 +51,39 @@ pub enum Damage {
     /// The snapshot of a base.
     Base(Box<Base>),
     /// Blocks whose segment is damaged or missing.
-    Blocks(Hole),
+    Blocks(ArchiveHole),
     /// A pack.
-    Pack(Pack),
+    Pack(HistoryPack),
     /// A part that the storage fails to read, although it reads others. It may be intact, so it is
     /// not replaced.
-    Unreadable(Box<Damage>),
+    Unreadable(Box<ArchiveDamage>),
 }
 
 /// Damage, and what it costs.
 #[derive(Clone, Debug)]
-pub struct Finding {
+pub struct ArchiveScrubFinding {
     /// What is damaged.
-    pub damage: Damage,
+    pub damage: ArchiveDamage,
     /// How the damage showed.
     pub cause: String,
     /// Set if the damage prevents a restore of the newest block: the first block that cannot be
     /// restored, or 0 if none can.
-    pub lost_from: Option<Height>,
+    pub first_unrestorable_height: Option<Height>,
 }
 
 /// Reads an archive at a pace that its caller sets. Every call may fail with an [`ArchiveError`].
-pub struct Scrub<'a> {
+pub struct ArchiveScrubber<'a> {
     /// The archive.
     pub archive: &'a Archive,
     /// Its chain.
     pub spec: &'a Arc<ChainSpec>,
     /// The writer's timelines.
-    pub line: &'a TimelineAncestry,
+    pub ancestry: &'a TimelineAncestry,
     /// The number of bases that retention keeps. Below them, retention deletes the segments that
     /// packs cover.
-    pub keep: Option<NonZeroUsize>,
+    pub retained_base_count: Option<NonZeroUsize>,
     /// Called with the bytes that were read; it may sleep.
-    pub pace: &'a dyn Fn(usize),
+    pub on_bytes_read: &'a dyn Fn(usize),
 }
 
 /// Separates the loss of an object, which is returned, from a failure of the storage.
@@ -100,24 +100,24 @@ fn missing(block: Height) -> ArchiveError {
     }
 }
 
-impl Scrub<'_> {
+impl ArchiveScrubber<'_> {
     /// Reads everything up to block `end`. It begins with what a restore of that block needs, and
     /// then calls `reached`.
     pub fn pass(
         &self,
         end: Height,
-        found: &mut dyn FnMut(Finding),
+        found: &mut dyn FnMut(ArchiveScrubFinding),
         reached: impl FnOnce(),
     ) -> Result<(), ArchiveError> {
         let mut note = |damage, error: ArchiveError, lost_from| {
-            found(Finding {
+            found(ArchiveScrubFinding {
                 damage,
                 cause: error.to_string(),
-                lost_from,
+                first_unrestorable_height: lost_from,
             });
         };
 
-        for damage in [Damage::Genesis, Damage::Registry] {
+        for damage in [ArchiveDamage::Genesis, ArchiveDamage::Registry] {
             if let Some((damage, error)) = self.examine(damage)? {
                 note(damage, error, Some(Height(0)));
             }
@@ -126,20 +126,20 @@ impl Scrub<'_> {
         let (mut bases, damaged_manifests) = self.manifests()?;
         for (id, error) in damaged_manifests {
             let lost_from = bases.is_empty().then_some(Height(0));
-            note(Damage::Manifest { id }, error, lost_from);
+            note(ArchiveDamage::Manifest { id }, error, lost_from);
         }
 
         // Go from the newest base to the oldest. With each base, check the segments from it up to
         // `top`, which is the height of the previous intact base.
         bases.sort_by_key(|base| Reverse((base.height(), base.taken)));
-        let outline = self.archive.outline()?;
-        let timeline = self.line.current().into();
+        let outline = self.archive.merged_catalog()?;
+        let timeline = self.ancestry.current().into();
         let mut reached = Some(reached);
         let mut top = end;
         for (index, base) in bases.iter().enumerate() {
             // A restore of `end` uses the newest intact base. `reached` is taken after that base.
             let is_needed = reached.is_some();
-            if let Some((damage, error)) = self.examine(Damage::Base(base.clone().into()))? {
+            if let Some((damage, error)) = self.examine(ArchiveDamage::Base(base.clone().into()))? {
                 let is_last_candidate = is_needed && index + 1 == bases.len();
                 note(damage, error, is_last_candidate.then_some(Height(0)));
                 continue;
@@ -150,9 +150,11 @@ impl Scrub<'_> {
 
             // Retention deletes segments below the kept bases, so a gap there is damage only if
             // its blocks have no other copy.
-            let is_below_kept_bases = self.keep.is_some_and(|keep| index >= keep.get());
+            let is_below_kept_bases = self
+                .retained_base_count
+                .is_some_and(|keep| index >= keep.get());
             if is_below_kept_bases {
-                let history = outline.history(self.line);
+                let history = outline.history(self.ancestry);
                 gaps.retain(|gap| {
                     !BlockRanges::of(*gap.start(), *gap.end())
                         .without(&history)
@@ -163,9 +165,9 @@ impl Scrub<'_> {
             for heights in gaps {
                 let first = *heights.start();
                 note(
-                    Damage::Blocks(Hole {
+                    ArchiveDamage::Blocks(ArchiveHole {
                         heights,
-                        segment: None,
+                        damaged_segment: None,
                     }),
                     missing(first),
                     lost_from(first),
@@ -174,18 +176,21 @@ impl Scrub<'_> {
 
             self.archive
                 .visit_segment_batches(timeline, base.height().next(), |batch| {
-                    for segment in batch.iter().filter(|segment| segment.last <= top) {
-                        let hole = Hole {
-                            heights: segment.first..=segment.last,
-                            segment: Some(*segment),
+                    for segment in batch.iter().filter(|segment| segment.last_height <= top) {
+                        let hole = ArchiveHole {
+                            heights: segment.first_height..=segment.last_height,
+                            damaged_segment: Some(*segment),
                         };
                         if self.read_segment(segment).is_err()
-                            && let Some((damage, error)) = self.examine(Damage::Blocks(hole))?
+                            && let Some((damage, error)) =
+                                self.examine(ArchiveDamage::Blocks(hole))?
                         {
-                            note(damage, error, lost_from(segment.first));
+                            note(damage, error, lost_from(segment.first_height));
                         }
                     }
-                    Ok(batch.last().is_some_and(|segment| segment.last <= top))
+                    Ok(batch
+                        .last()
+                        .is_some_and(|segment| segment.last_height <= top))
                 })?;
 
             top = top.min(base.height());
@@ -201,33 +206,36 @@ impl Scrub<'_> {
     pub fn packs(
         &self,
         from: Height,
-        found: &mut dyn FnMut(Finding),
+        found: &mut dyn FnMut(ArchiveScrubFinding),
     ) -> Result<Option<Height>, ArchiveError> {
         // Collect the names first, because a listing must not stay open during the paced reads.
         // The extra pack shows where to continue.
-        let packs: Vec<Pack> = self
+        let packs: Vec<HistoryPack> = self
             .archive
-            .packs(self.line, from)
+            .packs(self.ancestry, from)
             .take(PACKS_PER_PASS + 1)
             .collect::<Result<_, _>>()?;
 
         for pack in packs.iter().take(PACKS_PER_PASS) {
-            if let Some((damage, error)) = self.examine(Damage::Pack(*pack))? {
-                found(Finding {
+            if let Some((damage, error)) = self.examine(ArchiveDamage::Pack(*pack))? {
+                found(ArchiveScrubFinding {
                     damage,
                     cause: error.to_string(),
-                    lost_from: None,
+                    first_unrestorable_height: None,
                 });
             }
         }
-        Ok(packs.get(PACKS_PER_PASS).map(|next| next.0.last))
+        Ok(packs.get(PACKS_PER_PASS).map(|next| next.0.last_height))
     }
 
     /// Returns what is wrong with a part. Reads a bad part twice, because a base that is found
     /// damaged will be deleted.
     ///
     /// Listings and later passes leave a damaged base out, so the caller must keep the finding.
-    pub fn examine(&self, part: Damage) -> Result<Option<(Damage, ArchiveError)>, ArchiveError> {
+    pub fn examine(
+        &self,
+        part: ArchiveDamage,
+    ) -> Result<Option<(ArchiveDamage, ArchiveError)>, ArchiveError> {
         if matches!(self.check(&part), Ok(None)) {
             return Ok(None);
         }
@@ -235,10 +243,10 @@ impl Scrub<'_> {
         match self.check(&part) {
             // The storage can still reach the key, so the failure is not a general outage.
             Err(error) if self.archive.store.has(KEY)? => {
-                Ok(Some((Damage::Unreadable(part.into()), error)))
+                Ok(Some((ArchiveDamage::Unreadable(part.into()), error)))
             }
             checked => Ok(checked?.map(|error| {
-                if let Damage::Base(base) = &part {
+                if let ArchiveDamage::Base(base) = &part {
                     self.archive.damaged_bases().insert(base.id.clone());
                 }
                 (part, error)
@@ -256,7 +264,7 @@ impl Scrub<'_> {
             let Some(id) = Base::id_of_manifest(&name) else {
                 continue;
             };
-            (self.pace)(REQUEST_OVERHEAD_BYTES);
+            (self.on_bytes_read)(REQUEST_OVERHEAD_BYTES);
             match self.archive.manifest(&name) {
                 Err(error @ ArchiveError::Damaged { .. }) => {
                     damaged_manifests.push((id.to_owned(), error));
@@ -268,14 +276,14 @@ impl Scrub<'_> {
         }
 
         bases.retain(|base| {
-            base.timeline() == self.line.current().into()
+            base.timeline() == self.ancestry.current().into()
                 && !self.archive.damaged_bases().contains(&base.id)
         });
         Ok((bases, damaged_manifests))
     }
 
     fn read_segment(&self, segment: &Segment) -> Result<(), ArchiveError> {
-        (self.pace)(REQUEST_OVERHEAD_BYTES);
+        (self.on_bytes_read)(REQUEST_OVERHEAD_BYTES);
         let (_, blocks) = self
             .archive
             .read_segment(self.archive.store.download(&segment.name())?)?;
@@ -284,26 +292,28 @@ impl Scrub<'_> {
             .into_iter()
             .map(|block| RawBlock::from(block).size())
             .sum();
-        (self.pace)(bytes_read);
+        (self.on_bytes_read)(bytes_read);
         Ok(())
     }
 
     /// Reads one part, and returns what is wrong with it. Nothing is wrong with a part that has
     /// expired.
-    pub fn check(&self, part: &Damage) -> Result<Option<ArchiveError>, ArchiveError> {
+    pub fn check(&self, part: &ArchiveDamage) -> Result<Option<ArchiveError>, ArchiveError> {
         let archive = self.archive;
-        (self.pace)(REQUEST_OVERHEAD_BYTES);
+        (self.on_bytes_read)(REQUEST_OVERHEAD_BYTES);
         match part {
-            Damage::Unreadable(part) => self.check(part),
-            Damage::Genesis => loss(archive.copy_genesis(&mut Paced(io::sink(), self.pace))),
-            Damage::Registry => loss(archive.registry()),
-            Damage::Manifest { id } => {
+            ArchiveDamage::Unreadable(part) => self.check(part),
+            ArchiveDamage::Genesis => {
+                loss(archive.copy_genesis(&mut PacedIo(io::sink(), self.on_bytes_read)))
+            }
+            ArchiveDamage::Registry => loss(archive.registry()),
+            ArchiveDamage::Manifest { id } => {
                 let error = loss(archive.manifest(&format!("{BASES}/{id}{}", Base::MANIFEST)))?;
                 Ok(error.filter(|error| matches!(error, ArchiveError::Damaged { .. })))
             }
-            Damage::Base(base) => {
+            ArchiveDamage::Base(base) => {
                 let read = archive.read_base(base, |snapshot| {
-                    verify_base(self.spec, base, &mut Paced(snapshot, self.pace))
+                    verify_base(self.spec, base, &mut PacedIo(snapshot, self.on_bytes_read))
                 });
                 // A base without a manifest has expired, and is not damaged.
                 match loss(read.flatten())? {
@@ -311,18 +321,18 @@ impl Scrub<'_> {
                     _ => Ok(None),
                 }
             }
-            Damage::Pack(pack) => self.check_pack(pack),
-            Damage::Blocks(hole) => self.check_hole(hole),
+            ArchiveDamage::Pack(pack) => self.check_pack(pack),
+            ArchiveDamage::Blocks(hole) => self.check_hole(hole),
         }
     }
 
-    fn check_pack(&self, pack: &Pack) -> Result<Option<ArchiveError>, ArchiveError> {
+    fn check_pack(&self, pack: &HistoryPack) -> Result<Option<ArchiveError>, ArchiveError> {
         let read = read_pack(self.archive, pack).map(|blocks| {
             let bytes_read: usize = blocks
                 .iter()
                 .map(|entry| entry.block.len() + entry.proof.size())
                 .sum();
-            (self.pace)(bytes_read);
+            (self.on_bytes_read)(bytes_read);
         });
 
         // A missing pack is a gap like any other, which the archiver fills.
@@ -332,36 +342,38 @@ impl Scrub<'_> {
 
         // A pack's blocks above the end of its timeline cannot be written again, and this chain
         // does not need them. Such a pack counts as repaired once intact packs hold the rest.
-        let held = pack.blocks_on(self.line);
+        let held = pack.blocks_on(self.ancestry);
         let is_replaced = held != pack.0.blocks()
             && held
-                .without(&intact_packs(self.archive, self.line, &held)?)
+                .without(&intact_packs(self.archive, self.ancestry, &held)?)
                 .is_empty();
         Ok((!is_replaced).then_some(error))
     }
 
-    fn check_hole(&self, hole: &Hole) -> Result<Option<ArchiveError>, ArchiveError> {
+    fn check_hole(&self, hole: &ArchiveHole) -> Result<Option<ArchiveError>, ArchiveError> {
         let (first, last) = hole.heights.clone().into_inner();
         let mut catalog = self.archive.bases(&mut Vec::new())?;
-        let timeline: TimelineId = self.line.current().into();
+        let timeline: TimelineId = self.ancestry.current().into();
 
         // The blocks have expired if no base of the timeline is left below them.
         let has_base_below = catalog
-            .bases
+            .base_snapshots
             .iter()
             .any(|base| base.timeline() == timeline && base.height() < last);
         if !has_base_below {
             return Ok(None);
         }
 
-        if let Some(segment) = &hole.segment {
+        if let Some(segment) = &hole.damaged_segment {
             return loss(self.read_segment(segment));
         }
 
         // The hole is a gap. List its segments to see whether it has been filled.
         self.archive
             .visit_segment_batches(timeline, first, |batch| {
-                let has_more = batch.last().is_some_and(|segment| segment.last < last);
+                let has_more = batch
+                    .last()
+                    .is_some_and(|segment| segment.last_height < last);
                 batch.into_iter().for_each(|segment| catalog.merge(segment));
                 Ok(has_more)
             })?;
@@ -375,7 +387,7 @@ impl Scrub<'_> {
         let verified = self
             .archive
             .read(self.archive.store.download(&name)?, |snapshot| {
-                verify_history(self.spec, &mut Paced(snapshot, self.pace))
+                verify_history(self.spec, &mut PacedIo(snapshot, self.on_bytes_read))
             })?;
         let (contents, history) = verified.map_err(|error| ArchiveError::damaged(&name, error))?;
 
@@ -396,13 +408,13 @@ impl Scrub<'_> {
     /// Deletes a damaged base, unless it may hold the only copy of a block. Returns whether the
     /// base is gone or not needed.
     pub fn discard(&self, damaged: &Base) -> Result<bool, ArchiveError> {
-        let catalog = self.archive.outline()?;
+        let catalog = self.archive.merged_catalog()?;
         let store = &self.archive.store;
 
         let mut others = BlockCopies::default();
-        for base in catalog.bases_of(self.line) {
+        for base in catalog.bases_of(self.ancestry) {
             if base.id != damaged.id {
-                let route = catalog.route_from(base, self.line, damaged.height());
+                let route = catalog.route_from(base, self.ancestry, damaged.height());
                 others.add(&base.id, route.blocks());
             }
         }
@@ -411,8 +423,8 @@ impl Scrub<'_> {
         // would not cover the blocks anyway.
         let only_here = others.missing(&damaged.blocks());
         let is_in = |packed: BlockRanges| only_here.without(&packed).is_empty();
-        let is_covered = is_in(catalog.packed(self.line))
-            && is_in(intact_packs(self.archive, self.line, &only_here)?);
+        let is_covered = is_in(catalog.packed(self.ancestry))
+            && is_in(intact_packs(self.archive, self.ancestry, &only_here)?);
         if !is_covered {
             return Ok(!store.has(&damaged.manifest_name())?);
         }
@@ -428,16 +440,16 @@ impl Scrub<'_> {
 /// The ID of a base, and what is wrong with its manifest.
 type DamagedManifest = (String, ArchiveError);
 
-/// A reader or writer that passes the size of each transfer to [`Scrub::pace`].
-struct Paced<'a, T>(T, &'a dyn Fn(usize));
+/// A reader or writer that passes the size of each transfer to [`ArchiveScrubber::on_bytes_read`].
+struct PacedIo<'a, T>(T, &'a dyn Fn(usize));
 
-impl<R: Read> Read for Paced<'_, R> {
+impl<R: Read> Read for PacedIo<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.0.read(buffer).inspect(|bytes| self.1(*bytes))
     }
 }
 
-impl<W: Write> Write for Paced<'_, W> {
+impl<W: Write> Write for PacedIo<'_, W> {
     fn write(&mut self, buffer: &[u8]) -> io::Result<usize> {
         self.0.write(buffer).inspect(|bytes| self.1(*bytes))
     }

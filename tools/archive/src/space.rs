@@ -13,7 +13,7 @@ const MAX_RESERVED_BYTES: u64 = 2 << 30;
 
 /// Why a backup cannot write more to a directory.
 #[derive(Debug, thiserror::Error)]
-pub enum SpaceError {
+pub enum BackupSpaceError {
     /// The directory cannot be used.
     #[error(transparent)]
     File(#[from] FileError),
@@ -37,14 +37,14 @@ pub enum SpaceError {
 ///
 /// # Errors
 /// When its disk is nearly full.
-pub fn check_space(path: &Path) -> Result<(), SpaceError> {
+pub fn check_space(path: &Path) -> Result<(), BackupSpaceError> {
     let disk = statvfs(path).map_err(Into::into).at("look at", path)?;
     let free = disk.f_bavail.saturating_mul(disk.f_frsize);
     let total = disk.f_blocks.saturating_mul(disk.f_frsize);
 
     let reserved = MAX_RESERVED_BYTES.min(total / RESERVE_DIVISOR);
     if free < reserved {
-        return Err(SpaceError::NoSpace {
+        return Err(BackupSpaceError::NoSpace {
             path: path.to_owned(),
             free,
             reserved,

@@ -20,11 +20,11 @@ use tokio::{runtime::Handle, task::block_in_place};
 
 pub(crate) use self::relay::relay;
 use self::{
-    bucket::{Body, MIN_PART_BYTES, Multipart, S3},
-    connection::Retry,
-    directory::{Directory, Staged},
+    bucket::{MIN_PART_BYTES, ResumableDownload, S3Backend, S3MultipartUpload},
+    connection::S3RetryPolicy,
+    directory::{DirectoryBackend, StagedObjectFile},
 };
-use crate::{ArchiveError, Credentials};
+use crate::{ArchiveError, BucketCredentials};
 
 /// The number of small objects that are requested concurrently.
 const READ_AHEAD: usize = 8;
@@ -38,21 +38,21 @@ fn wait<T>(future: impl Future<Output = T>) -> T {
 }
 
 /// A directory or bucket.
-pub struct Store(Backend);
+pub struct ArchiveStore(ArchiveBackend);
 
-enum Backend {
-    Directory(Directory),
-    Bucket(Box<S3>),
+enum ArchiveBackend {
+    Directory(DirectoryBackend),
+    Bucket(Box<S3Backend>),
 }
 
-impl Store {
+impl ArchiveStore {
     /// Opens an existing store for reading. Once a bucket has answered, failed requests are
     /// repeated for minutes.
     ///
     /// # Errors
     /// When the directory does not exist, or the credentials are incomplete.
-    pub fn open(url: &BackupUrl, credentials: &Credentials) -> Result<Self, ArchiveError> {
-        Self::new(url, credentials, Retry::Long)
+    pub fn open(url: &BackupUrl, credentials: &BucketCredentials) -> Result<Self, ArchiveError> {
+        Self::new(url, credentials, S3RetryPolicy::Long)
     }
 
     /// Opens an existing store for writing. A writer must report an outage promptly, so only the
@@ -60,26 +60,30 @@ impl Store {
     ///
     /// # Errors
     /// When the directory does not exist, or the credentials are incomplete.
-    pub fn append(url: &BackupUrl, credentials: &Credentials) -> Result<Self, ArchiveError> {
-        Self::new(url, credentials, Retry::Brief)
+    pub fn append(url: &BackupUrl, credentials: &BucketCredentials) -> Result<Self, ArchiveError> {
+        Self::new(url, credentials, S3RetryPolicy::Brief)
     }
 
     /// Creates the directory if necessary, and opens the store like [`Self::append`].
     ///
     /// # Errors
     /// When the directory cannot be created, or the credentials are incomplete.
-    pub fn create(url: &BackupUrl, credentials: &Credentials) -> Result<Self, ArchiveError> {
+    pub fn create(url: &BackupUrl, credentials: &BucketCredentials) -> Result<Self, ArchiveError> {
         if let BackupUrl::Directory(path) = url {
             create_private_dir(path)?;
         }
         Self::append(url, credentials)
     }
 
-    fn new(url: &BackupUrl, credentials: &Credentials, retry: Retry) -> Result<Self, ArchiveError> {
+    fn new(
+        url: &BackupUrl,
+        credentials: &BucketCredentials,
+        retry: S3RetryPolicy,
+    ) -> Result<Self, ArchiveError> {
         Ok(Self(match url {
-            BackupUrl::Directory(path) => Backend::Directory(Directory::open(path)?),
+            BackupUrl::Directory(path) => ArchiveBackend::Directory(DirectoryBackend::open(path)?),
             BackupUrl::Bucket(bucket) => {
-                Backend::Bucket(S3::open(bucket, credentials, retry)?.into())
+                ArchiveBackend::Bucket(S3Backend::open(bucket, credentials, retry)?.into())
             }
         }))
     }
@@ -88,7 +92,7 @@ impl Store {
     /// being repeated.
     #[must_use]
     pub fn on_retry(mut self, notify: fn(&ArchiveError)) -> Self {
-        if let Backend::Bucket(bucket) = &mut self.0 {
+        if let ArchiveBackend::Bucket(bucket) = &mut self.0 {
             bucket.connection.on_retry = notify;
         }
         self
@@ -96,18 +100,18 @@ impl Store {
 
     pub(crate) fn has(&self, name: &str) -> Result<bool, ArchiveError> {
         match &self.0 {
-            Backend::Directory(files) => files.has(name),
-            Backend::Bucket(bucket) => bucket.has(name),
+            ArchiveBackend::Directory(files) => files.has(name),
+            ArchiveBackend::Bucket(bucket) => bucket.has(name),
         }
     }
 
     /// Lists the objects below a directory whose names sort after `after`, in that order.
     pub(crate) fn list(&self, directory: &str, after: Option<&str>) -> Names<'_> {
         match &self.0 {
-            Backend::Directory(files) => {
+            ArchiveBackend::Directory(files) => {
                 files.list(directory, after.unwrap_or_default().to_owned())
             }
-            Backend::Bucket(bucket) => {
+            ArchiveBackend::Bucket(bucket) => {
                 Box::new(bucket.list(directory, after).map(|object| Ok(object?.0)))
             }
         }
@@ -117,138 +121,145 @@ impl Store {
     pub(crate) fn downloads<'a>(
         &'a self,
         names: impl Iterator<Item = String> + 'a,
-    ) -> impl Iterator<Item = Result<Download<'a>, ArchiveError>> + 'a {
+    ) -> impl Iterator<Item = Result<ObjectDownload<'a>, ArchiveError>> + 'a {
         let mut started = stream::iter(names)
             .map(|name| self.request(name))
             .buffered(READ_AHEAD);
         std::iter::from_fn(move || wait(started.next()))
     }
 
-    pub(crate) fn download(&self, name: &str) -> Result<Download<'_>, ArchiveError> {
+    pub(crate) fn download(&self, name: &str) -> Result<ObjectDownload<'_>, ArchiveError> {
         wait(self.request(name.to_owned()))
     }
 
-    async fn request(&self, name: String) -> Result<Download<'_>, ArchiveError> {
+    async fn request(&self, name: String) -> Result<ObjectDownload<'_>, ArchiveError> {
         let source = match &self.0 {
-            Backend::Directory(files) => Source::File(files.read(&name)?),
-            Backend::Bucket(bucket) => Source::Body(bucket.get(&name).await?),
+            ArchiveBackend::Directory(files) => DownloadSource::File(files.read(&name)?),
+            ArchiveBackend::Bucket(bucket) => DownloadSource::Body(bucket.get(&name).await?),
         };
-        Ok(Download {
-            name,
+        Ok(ObjectDownload {
+            object_name: name,
             source,
-            failure: None,
+            storage_failure: None,
         })
     }
 
-    pub(crate) fn upload<'a>(&'a self, name: &'a str) -> Result<Upload<'a>, ArchiveError> {
+    pub(crate) fn upload<'a>(&'a self, name: &'a str) -> Result<ObjectUpload<'a>, ArchiveError> {
         let (part_bytes, sink) = match &self.0 {
-            Backend::Directory(files) => (MIN_PART_BYTES, Sink::File(files.stage(name)?)),
-            Backend::Bucket(bucket) => (bucket.part_bytes(name)?, Sink::Parts(bucket.upload(name))),
+            ArchiveBackend::Directory(files) => {
+                (MIN_PART_BYTES, UploadSink::File(files.stage(name)?))
+            }
+            ArchiveBackend::Bucket(bucket) => (
+                bucket.part_bytes(name)?,
+                UploadSink::Parts(bucket.upload(name)),
+            ),
         };
-        Ok(Upload {
+        Ok(ObjectUpload {
             sink,
             buffer: Vec::new(),
-            part_bytes,
-            failure: None,
+            part_size_bytes: part_bytes,
+            storage_failure: None,
         })
     }
 
     /// Writes an object unless it exists.
     pub(crate) fn put_new(&self, name: &str, bytes: Vec<u8>) -> Result<(), ArchiveError> {
         match &self.0 {
-            Backend::Directory(files) => files.put_new(name, &bytes),
-            Backend::Bucket(bucket) => bucket.put_new(name, bytes),
+            ArchiveBackend::Directory(files) => files.put_new(name, &bytes),
+            ArchiveBackend::Bucket(bucket) => bucket.put_new(name, bytes),
         }
     }
 
     pub(crate) fn delete(&self, names: Vec<String>) -> Result<(), ArchiveError> {
         match &self.0 {
-            Backend::Directory(files) => names.iter().try_for_each(|name| files.delete(name)),
-            Backend::Bucket(bucket) => bucket.delete(&names),
+            ArchiveBackend::Directory(files) => {
+                names.iter().try_for_each(|name| files.delete(name))
+            }
+            ArchiveBackend::Bucket(bucket) => bucket.delete(&names),
         }
     }
 
     /// Removes the files of uploads that were killed. A bucket needs a lifecycle rule for that.
     pub(crate) fn remove_unfinished(&self, directory: &str, idle: Duration) {
-        if let Backend::Directory(files) = &self.0 {
+        if let ArchiveBackend::Directory(files) = &self.0 {
             files.remove_unfinished(directory, idle);
         }
     }
 }
 
 /// An object that is being read.
-pub(crate) struct Download<'a> {
-    pub(crate) name: String,
-    source: Source<'a>,
+pub(crate) struct ObjectDownload<'a> {
+    pub(crate) object_name: String,
+    source: DownloadSource<'a>,
     /// Set when the storage failed. The decrypting reader on top cannot distinguish such a failure
     /// from a damaged object.
-    pub(crate) failure: Option<ArchiveError>,
+    pub(crate) storage_failure: Option<ArchiveError>,
 }
 
-enum Source<'a> {
+enum DownloadSource<'a> {
     File(io::BufReader<File>),
-    Body(Body<'a>),
+    Body(ResumableDownload<'a>),
 }
 
-impl Read for Download<'_> {
+impl Read for ObjectDownload<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.failure.is_some() {
+        if self.storage_failure.is_some() {
             return Err(io::ErrorKind::Other.into());
         }
 
-        let name = &self.name;
+        let name = &self.object_name;
         let read = match &mut self.source {
-            Source::File(file) => file
+            DownloadSource::File(file) => file
                 .read(buffer)
                 .map_err(|error| ArchiveError::storage(format!("{name}: {error}"))),
-            Source::Body(body) => body.read(name, buffer),
+            DownloadSource::Body(body) => body.read(name, buffer),
         };
         read.map_err(|error| {
-            self.failure = Some(error);
+            self.storage_failure = Some(error);
             io::ErrorKind::Other.into()
         })
     }
 }
 
 /// An object that is being written. It becomes visible only when [`Self::finish`] is called.
-pub(crate) struct Upload<'a> {
-    sink: Sink<'a>,
+pub(crate) struct ObjectUpload<'a> {
+    sink: UploadSink<'a>,
     buffer: Vec<u8>,
-    part_bytes: usize,
-    /// Set when the storage failed, like [`Download::failure`].
-    pub(crate) failure: Option<ArchiveError>,
+    part_size_bytes: usize,
+    /// Set when the storage failed, like [`ObjectDownload::storage_failure`].
+    pub(crate) storage_failure: Option<ArchiveError>,
 }
 
-enum Sink<'a> {
-    File(Staged<'a>),
-    Parts(Multipart<'a>),
+enum UploadSink<'a> {
+    File(StagedObjectFile<'a>),
+    Parts(S3MultipartUpload<'a>),
 }
 
-impl Upload<'_> {
+impl ObjectUpload<'_> {
     pub(crate) fn finish(self) -> Result<(), ArchiveError> {
         match self.sink {
-            Sink::File(file) => file.finish(&self.buffer),
-            Sink::Parts(parts) => parts.finish(self.buffer),
+            UploadSink::File(file) => file.finish(&self.buffer),
+            UploadSink::Parts(parts) => parts.finish(self.buffer),
         }
     }
 }
 
-impl Write for Upload<'_> {
+impl Write for ObjectUpload<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.buffer.len() == self.part_bytes {
+        if self.buffer.len() == self.part_size_bytes {
             let part = mem::take(&mut self.buffer);
             let sent = match &mut self.sink {
-                Sink::File(file) => file.append(&part),
-                Sink::Parts(parts) => parts.append(part),
+                UploadSink::File(file) => file.append(&part),
+                UploadSink::Parts(parts) => parts.append(part),
             };
-            self.failure = sent.err();
-            self.buffer.reserve_exact(self.part_bytes);
+            self.storage_failure = sent.err();
+            self.buffer.reserve_exact(self.part_size_bytes);
         }
-        if self.failure.is_some() {
+        if self.storage_failure.is_some() {
             return Err(io::ErrorKind::Other.into());
         }
 
-        let room = self.part_bytes - self.buffer.len();
+        let room = self.part_size_bytes - self.buffer.len();
         self.buffer.write(&bytes[..bytes.len().min(room)])
     }
 

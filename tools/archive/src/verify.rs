@@ -8,25 +8,25 @@ use axolotl_chain::{
 use axolotl_common::Height;
 use axolotl_ledger::ChainSpec;
 
-use crate::{Archive, ArchiveError, Base, Catalog, Route, read_pack};
+use crate::{Archive, ArchiveCatalog, ArchiveError, Base, RestoreRoute, read_pack};
 
 type BaseCheck = fn(&Arc<ChainSpec>, &Base, &mut dyn Read) -> Result<HistoryVerifier, ArchiveError>;
 
-/// Verifies objects, and moves those that fail from the catalog to `lost`.
-pub struct Verifier<'a> {
+/// Verifies objects, and moves those that fail from the catalog to `lost_object_errors`.
+pub struct ArchiveVerifier<'a> {
     /// The archive.
     pub archive: &'a Archive,
     /// Its chain.
     pub spec: &'a Arc<ChainSpec>,
     /// The objects that are not known to be lost.
-    pub catalog: &'a mut Catalog,
+    pub catalog: &'a mut ArchiveCatalog,
     /// What is wrong with each lost object.
-    pub lost: &'a mut Vec<ArchiveError>,
+    pub lost_object_errors: &'a mut Vec<ArchiveError>,
     /// Called with the height of each object before it is read.
-    pub progress: &'a dyn Fn(Height),
+    pub on_progress: &'a dyn Fn(Height),
 }
 
-impl Verifier<'_> {
+impl ArchiveVerifier<'_> {
     /// Returns the intact route that comes nearest to `target`, and where it ends. It does not read
     /// the blocks below its base.
     ///
@@ -36,7 +36,7 @@ impl Verifier<'_> {
         &mut self,
         line: &TimelineAncestry,
         target: Height,
-    ) -> Result<Option<(Route, ChainEndSummary)>, ArchiveError> {
+    ) -> Result<Option<(RestoreRoute, ChainEndSummary)>, ArchiveError> {
         self.first_intact(|catalog| catalog.route(line, target), verify_base_state)
     }
 
@@ -44,13 +44,13 @@ impl Verifier<'_> {
     ///
     /// # Errors
     /// When the storage fails.
-    pub fn all(&mut self, line: &TimelineAncestry) -> Result<(), ArchiveError> {
+    pub fn verify_all(&mut self, line: &TimelineAncestry) -> Result<(), ArchiveError> {
         let bases: Vec<_> = self.catalog.bases_of(line).into_iter().cloned().collect();
-        let mut target = Catalog::LATEST;
+        let mut target = ArchiveCatalog::LATEST;
         for base in bases.iter().rev() {
-            let route = |catalog: &Catalog| {
+            let route = |catalog: &ArchiveCatalog| {
                 catalog
-                    .bases
+                    .base_snapshots
                     .contains(base)
                     .then(|| catalog.route_from(base, line, target))
             };
@@ -62,11 +62,11 @@ impl Verifier<'_> {
         let mut packs = self.catalog.packs.clone();
         packs.retain(|pack| !pack.blocks_on(line).is_empty());
         for pack in packs {
-            (self.progress)(pack.0.last);
+            (self.on_progress)(pack.0.last_height);
             match read_pack(self.archive, &pack) {
                 Err(error) if error.lost_object().is_some() => {
                     self.catalog.remove(&pack.name());
-                    self.lost.push(error);
+                    self.lost_object_errors.push(error);
                 }
                 read => drop(read?),
             }
@@ -78,9 +78,9 @@ impl Verifier<'_> {
     /// from the catalog, so that the next route avoids it.
     fn first_intact(
         &mut self,
-        find: impl Fn(&Catalog) -> Option<Route>,
+        find: impl Fn(&ArchiveCatalog) -> Option<RestoreRoute>,
         check: BaseCheck,
-    ) -> Result<Option<(Route, ChainEndSummary)>, ArchiveError> {
+    ) -> Result<Option<(RestoreRoute, ChainEndSummary)>, ArchiveError> {
         while let Some(route) = find(self.catalog) {
             match self.follow(&route, check) {
                 Ok(position) => return Ok(Some((route, position))),
@@ -89,7 +89,7 @@ impl Verifier<'_> {
                         .lost_object()
                         .is_some_and(|name| self.catalog.remove(name)) =>
                 {
-                    self.lost.push(error);
+                    self.lost_object_errors.push(error);
                 }
                 Err(error) => return Err(error),
             }
@@ -98,15 +98,23 @@ impl Verifier<'_> {
     }
 
     /// Verifies the base and the blocks of a route, and returns where the route ends.
-    fn follow(&self, route: &Route, check: BaseCheck) -> Result<ChainEndSummary, ArchiveError> {
-        let base = &route.base;
-        (self.progress)(base.height());
+    fn follow(
+        &self,
+        route: &RestoreRoute,
+        check: BaseCheck,
+    ) -> Result<ChainEndSummary, ArchiveError> {
+        let base = &route.base_snapshot;
+        (self.on_progress)(base.height());
         let mut history = self
             .archive
             .read_base(base, |snapshot| check(self.spec, base, snapshot))??;
 
-        for (blocks, (segment, last)) in self.archive.blocks(route).zip(&route.legs) {
-            (self.progress)(*last);
+        for (blocks, (segment, last)) in self
+            .archive
+            .blocks(route)
+            .zip(&route.segments_with_last_height)
+        {
+            (self.on_progress)(*last);
             for block in blocks? {
                 history
                     .follow(&block)

@@ -8,14 +8,16 @@ use axolotl_chain::{
 use axolotl_common::{Hash, Height};
 use axolotl_ledger::ChainSpec;
 
-use crate::{Archive, ArchiveError, Hole, Route, Segment, compare, frontier::compare_blocks};
+use crate::{
+    Archive, ArchiveError, ArchiveHole, RestoreRoute, Segment, compare, frontier::compare_blocks,
+};
 
 /// A segment is stored once it reaches this size, however young it is.
 const SEGMENT_BYTES: usize = 4 << 20;
 
 /// Why a block was not taken.
 #[derive(Debug, thiserror::Error)]
-pub enum WriteError {
+pub enum SegmentWriteError {
     /// The storage failed.
     #[error(transparent)]
     Archive(#[from] ArchiveError),
@@ -34,7 +36,7 @@ pub enum WriteError {
 pub(crate) fn position_on(
     line: &TimelineAncestry,
     history: &HistoryVerifier,
-) -> Result<ChainEndSummary, WriteError> {
+) -> Result<ChainEndSummary, SegmentWriteError> {
     let position = ChainEndSummary {
         timelines: line.up_to(history.height()),
         ..history.position()
@@ -46,7 +48,7 @@ pub(crate) fn position_on(
     if *history.timelines() == position.timelines || is_adopted {
         Ok(position)
     } else {
-        Err(WriteError::OtherTimeline)
+        Err(SegmentWriteError::OtherTimeline)
     }
 }
 
@@ -55,8 +57,8 @@ pub(crate) fn position_on(
 pub struct SegmentWriter {
     archive: Arc<Archive>,
     spec: Arc<ChainSpec>,
-    line: TimelineAncestry,
-    history: HistoryVerifier,
+    ancestry: TimelineAncestry,
+    history_verifier: HistoryVerifier,
     /// The last block that is stored or pending, with its hash if that is known.
     last_block: (Height, Option<Hash>),
     /// The position of `last_block`, once a stream has delivered that block.
@@ -75,7 +77,7 @@ impl SegmentWriter {
         archive: Arc<Archive>,
         spec: Arc<ChainSpec>,
         line: TimelineAncestry,
-        route: &Route,
+        route: &RestoreRoute,
     ) -> Self {
         Self::above(archive, spec, line, (route.end(), route.hash()))
     }
@@ -85,11 +87,11 @@ impl SegmentWriter {
         archive: Arc<Archive>,
         spec: Arc<ChainSpec>,
         line: TimelineAncestry,
-        hole: &Hole,
+        hole: &ArchiveHole,
     ) -> Self {
         let end = Height(hole.heights.start().0.saturating_sub(1));
         Self {
-            replaced_segment: hole.segment,
+            replaced_segment: hole.damaged_segment,
             ..Self::above(archive, spec, line, (end, None))
         }
     }
@@ -104,8 +106,8 @@ impl SegmentWriter {
         Self {
             archive,
             spec,
-            line,
-            history,
+            ancestry: line,
+            history_verifier: history,
             last_block: end,
             last_position: None,
             pending_blocks: Vec::new(),
@@ -117,7 +119,7 @@ impl SegmentWriter {
 
     /// Prepares for a new stream, and returns the height from which to ask for it.
     pub fn begin_stream(&mut self) -> Height {
-        self.history = HistoryVerifier::new(self.spec.clone());
+        self.history_verifier = HistoryVerifier::new(self.spec.clone());
         self.last_block.0
     }
 
@@ -125,24 +127,27 @@ impl SegmentWriter {
     ///
     /// # Errors
     /// When the stream must end. The blocks so far can still be flushed.
-    pub fn take(&mut self, block: RawBlock) -> Result<(), WriteError> {
-        self.history.follow(&block)?;
-        let height = self.history.height();
+    pub fn take(&mut self, block: RawBlock) -> Result<(), SegmentWriteError> {
+        self.history_verifier.follow(&block)?;
+        let height = self.history_verifier.height();
         let (end, end_hash) = self.last_block;
-        let position = position_on(&self.line, &self.history)?;
+        let position = position_on(&self.ancestry, &self.history_verifier)?;
 
         if height < end {
             return Ok(());
         }
         if height > end.next() {
-            return Err(WriteError::Gap(end.next()));
+            return Err(SegmentWriteError::Gap(end.next()));
         }
 
         // The block is either the next one, or repeats the last one and must then match it.
         if height > end {
-            let begins_timeline = self.line.at(height) != self.line.at(end);
+            let begins_timeline = self.ancestry.at(height) != self.ancestry.at(end);
             match self.replaced_segment {
-                Some(segment) if segment.last == height && segment.hash != position.hash => {
+                Some(segment)
+                    if segment.last_height == height
+                        && segment.last_block_hash != position.hash =>
+                {
                     return Err(self.forked(&position));
                 }
                 None if begins_timeline || self.pending_bytes >= SEGMENT_BYTES => {
@@ -162,7 +167,7 @@ impl SegmentWriter {
     }
 
     /// Returns the error for a block that differs from the one in an object's name or manifest.
-    fn forked(&self, position: &ChainEndSummary) -> WriteError {
+    fn forked(&self, position: &ChainEndSummary) -> SegmentWriteError {
         compare(&self.archive, position)
             .err()
             .unwrap_or(ArchiveError::Forked(position.height))
@@ -196,7 +201,7 @@ impl SegmentWriter {
             // The archive has moved far ahead of this writer, and retention has deleted the blocks
             // that the pending blocks could be compared with.
             if self.was_at_archive_end
-                && later.is_some_and(|segment| segment.first > position.height)
+                && later.is_some_and(|segment| segment.first_height > position.height)
             {
                 return Err(ArchiveError::Ahead);
             }

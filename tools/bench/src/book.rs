@@ -36,7 +36,7 @@ struct TxEntry {
     state: TxState,
     /// When the latest attempt was due. `None` if the transaction has not been sent yet, or was
     /// resent only to close a nonce gap.
-    due_at: Option<Instant>,
+    latest_attempt_due_at: Option<Instant>,
 }
 
 /// What one sender sends next.
@@ -44,7 +44,7 @@ struct TxEntry {
 struct SenderQueue {
     /// How many of the sender's transactions, counted from its first, were sent at least once.
     sent_count: usize,
-    refused: BTreeSet<usize>,
+    refused_indices: BTreeSet<usize>,
 }
 
 /// The states of a run's transactions. Transaction `i` is from sender `i % senders`, and each
@@ -52,15 +52,15 @@ struct SenderQueue {
 #[derive(Debug)]
 pub(super) struct TransactionBook {
     entries: Vec<TxEntry>,
-    senders: Vec<SenderQueue>,
+    sender_queues: Vec<SenderQueue>,
     unanswered_requests: usize,
-    newest_final: Option<usize>,
+    newest_final_index: Option<usize>,
     /// Scheduled submissions so far. A refused transaction counts again when it is resubmitted.
-    pub(super) offered: usize,
+    pub(super) offered_count: usize,
     /// Transactions that a node accepted, or that became final without a positive answer.
-    pub(super) accepted: usize,
+    pub(super) accepted_count: usize,
     /// Transactions that are final.
-    pub(super) finalised: usize,
+    pub(super) finalised_count: usize,
     /// Requests that were refused or got no answer.
     pub(super) refusals: FailureCounts,
     /// From the moment a transaction was due until a node had accepted it.
@@ -107,16 +107,16 @@ impl TransactionBook {
     pub(super) fn new(total: usize, senders: usize) -> Self {
         let entry = TxEntry {
             state: TxState::Planned,
-            due_at: None,
+            latest_attempt_due_at: None,
         };
         Self {
             entries: vec![entry; total],
-            senders: vec![SenderQueue::default(); senders],
+            sender_queues: vec![SenderQueue::default(); senders],
             unanswered_requests: 0,
-            newest_final: None,
-            offered: 0,
-            accepted: 0,
-            finalised: 0,
+            newest_final_index: None,
+            offered_count: 0,
+            accepted_count: 0,
+            finalised_count: 0,
             refusals: FailureCounts::default(),
             accept_latencies: Latencies::default(),
             finality_latencies: Latencies::default(),
@@ -127,24 +127,24 @@ impl TransactionBook {
     /// Marks a sender's next transaction as sent, in a turn that was due at `due`, and returns its
     /// index. Returns `None` if the sender has no transaction left.
     pub(super) fn take(&mut self, sender: usize, due_at: Instant) -> Option<usize> {
-        let queue = &mut self.senders[sender];
-        let index = match queue.refused.pop_first() {
+        let queue = &mut self.sender_queues[sender];
+        let index = match queue.refused_indices.pop_first() {
             Some(index) => index,
             None => {
-                let next = sender + queue.sent_count * self.senders.len();
+                let next = sender + queue.sent_count * self.sender_queues.len();
                 if next >= self.entries.len() {
                     return None;
                 }
-                self.senders[sender].sent_count += 1;
+                self.sender_queues[sender].sent_count += 1;
                 next
             }
         };
 
         self.entries[index] = TxEntry {
             state: TxState::Sent,
-            due_at: Some(due_at),
+            latest_attempt_due_at: Some(due_at),
         };
-        self.offered += 1;
+        self.offered_count += 1;
         self.unanswered_requests += 1;
         Some(index)
     }
@@ -154,10 +154,10 @@ impl TransactionBook {
     /// gaps once the load has ended.
     pub(super) fn take_gaps(&mut self) -> Vec<usize> {
         // The indices of one sender's transactions are this far apart.
-        let stride = self.senders.len();
+        let stride = self.sender_queues.len();
         let mut gaps = Vec::new();
-        for (sender, queue) in self.senders.iter_mut().enumerate() {
-            let Some(first_refused) = queue.refused.first() else {
+        for (sender, queue) in self.sender_queues.iter_mut().enumerate() {
+            let Some(first_refused) = queue.refused_indices.first() else {
                 continue;
             };
 
@@ -168,15 +168,18 @@ impl TransactionBook {
                 .rfind(is_accepted);
             if let Some(last_accepted) = last_accepted {
                 // Refusals after the last accepted transaction block nothing, so they stay refused.
-                let later_refusals = queue.refused.split_off(&last_accepted);
-                gaps.extend(std::mem::replace(&mut queue.refused, later_refusals));
+                let later_refusals = queue.refused_indices.split_off(&last_accepted);
+                gaps.extend(std::mem::replace(
+                    &mut queue.refused_indices,
+                    later_refusals,
+                ));
             }
         }
 
         for index in &gaps {
             self.entries[*index] = TxEntry {
                 state: TxState::Sent,
-                due_at: None,
+                latest_attempt_due_at: None,
             };
         }
         self.unanswered_requests += gaps.len();
@@ -186,7 +189,10 @@ impl TransactionBook {
     /// Records a node's answer to a transaction. Call this exactly once for each time it was sent.
     pub(super) fn answer(&mut self, index: usize, error: Option<&RpcError>, now: Instant) {
         self.unanswered_requests -= 1;
-        let TxEntry { state, due_at } = self.entries[index];
+        let TxEntry {
+            state,
+            latest_attempt_due_at: due_at,
+        } = self.entries[index];
         match error {
             None => {
                 if let Some(due_at) = due_at {
@@ -195,15 +201,15 @@ impl TransactionBook {
                 }
                 if state != TxState::Final {
                     self.entries[index].state = TxState::Accepted;
-                    self.accepted += 1;
+                    self.accepted_count += 1;
                 }
             }
             // The transaction is already in a block, so only the node's answer was lost.
             Some(_) if state == TxState::Final => {}
             Some(error) => {
                 self.entries[index].state = TxState::Refused;
-                let sender = index % self.senders.len();
-                self.senders[sender].refused.insert(index);
+                let sender = index % self.sender_queues.len();
+                self.sender_queues[sender].refused_indices.insert(index);
                 self.refusals.add(error);
                 if let Some(due_at) = due_at {
                     let latency = now.saturating_duration_since(due_at);
@@ -215,21 +221,24 @@ impl TransactionBook {
 
     /// Records that a transaction was seen in a block.
     pub(super) fn include(&mut self, index: usize, now: Instant) {
-        let TxEntry { state, due_at } = self.entries[index];
+        let TxEntry {
+            state,
+            latest_attempt_due_at: due_at,
+        } = self.entries[index];
         match state {
             TxState::Final => return,
             TxState::Accepted => {}
             TxState::Refused => {
-                let sender = index % self.senders.len();
-                self.senders[sender].refused.remove(&index);
-                self.accepted += 1;
+                let sender = index % self.sender_queues.len();
+                self.sender_queues[sender].refused_indices.remove(&index);
+                self.accepted_count += 1;
             }
-            TxState::Planned | TxState::Sent => self.accepted += 1,
+            TxState::Planned | TxState::Sent => self.accepted_count += 1,
         }
 
         self.entries[index].state = TxState::Final;
-        self.finalised += 1;
-        self.newest_final = Some(index);
+        self.finalised_count += 1;
+        self.newest_final_index = Some(index);
 
         if let Some(due_at) = due_at {
             let latency = now.saturating_duration_since(due_at);
@@ -253,7 +262,7 @@ impl TransactionBook {
 
     /// Returns whether every request was answered, and everything accepted is final.
     pub(super) fn is_settled(&self) -> bool {
-        self.unanswered_requests == 0 && self.finalised == self.accepted
+        self.unanswered_requests == 0 && self.finalised_count == self.accepted_count
     }
 
     /// Returns the accepted transactions that are not final.
@@ -277,7 +286,7 @@ impl TransactionBook {
 
     /// Returns the transaction that was most recently seen in a block.
     pub(super) fn newest_final(&self) -> Option<usize> {
-        self.newest_final
+        self.newest_final_index
     }
 }
 
@@ -304,11 +313,11 @@ mod tests {
             .to_vec();
         let expected = [Some(0), Some(1), Some(2), Some(3), Some(4), None, None];
         assert_eq!(taken, expected);
-        assert_eq!(book.offered, 5);
+        assert_eq!(book.offered_count, 5);
     }
 
     #[test]
-    fn a_refused_transaction_is_the_next_of_its_sender() {
+    fn a_refused_transaction_is_resent_before_its_senders_later_transactions() {
         let (mut book, now) = (TransactionBook::new(6, 2), Instant::now());
         assert_eq!(
             [0, 0].map(|sender| book.take(sender, now)),
@@ -320,7 +329,7 @@ mod tests {
         assert_eq!(book.take(0, now), Some(0));
         book.answer(0, None, now);
         assert_eq!(book.take(0, now), Some(4));
-        assert_eq!((book.offered, book.accepted), (5, 2));
+        assert_eq!((book.offered_count, book.accepted_count), (5, 2));
         assert_eq!(book.refusals.by_reason().get("full"), Some(&1));
     }
 
@@ -355,7 +364,7 @@ mod tests {
         book.include(0, at(140));
         book.include(1, at(900));
         let within = [4.0, 30.0, 50.0, 1e3].map(|ms| book.outcome_latencies.count_within(ms));
-        assert_eq!((within, book.offered), ([0, 2, 3, 3], 3));
+        assert_eq!((within, book.offered_count), ([0, 2, 3, 3], 3));
     }
 
     #[test]
@@ -372,13 +381,13 @@ mod tests {
         book.answer(2, Some(&refused("nonce_too_low")), now);
         book.include(2, now);
         assert!(book.is_settled());
-        assert_eq!((book.accepted, book.finalised), (3, 3));
+        assert_eq!((book.accepted_count, book.finalised_count), (3, 3));
         assert_eq!(book.take(2, now), None);
         assert_eq!(book.final_indices(), [0, 1, 2]);
     }
 
     #[test]
-    fn only_gaps_before_accepted_transactions_are_closed() {
+    fn refused_transactions_are_resent_as_nonce_gaps_only_if_a_later_nonce_was_accepted() {
         // Two senders: 0, 2, 4, 6 are of the one, 1, 3, 5, 7 of the other.
         let (mut book, now) = (TransactionBook::new(8, 2), Instant::now());
         for turn in 0..8 {
@@ -400,6 +409,6 @@ mod tests {
             book.include(index, now);
         }
         assert!(book.is_settled());
-        assert_eq!((book.accepted, book.offered), (6, 8));
+        assert_eq!((book.accepted_count, book.offered_count), (6, 8));
     }
 }

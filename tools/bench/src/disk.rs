@@ -32,7 +32,7 @@ fn render_usage(usage: &DiskUsage) -> String {
     let per_transaction =
         |bytes: u64| number((bytes + usage.transactions / 2).checked_div(usage.transactions));
 
-    let facts = table::facts(&[
+    let facts = table::key_value_lines(&[
         ("Transactions", usage.transactions.to_string()),
         ("Bytes on disk", usage.bytes.to_string()),
         ("Per transaction", per_transaction(usage.bytes)),

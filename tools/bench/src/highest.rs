@@ -8,18 +8,18 @@ use std::{
 
 use anyhow::ensure;
 use axolotl_client::{
-    output::{self, Usage},
+    output::{self, UsageError},
     table,
 };
 use serde::Serialize;
 
 use super::{
     CtrlCHandler, FindGateway, LoadArgs,
-    latency::Percentiles,
-    plot::{Chart, Line, Tick},
-    report::{Pace, Report},
-    run::System,
-    search::{Outcome, Search},
+    latency::LatencyPercentilesMs,
+    plot::{Chart, ChartLine, Tick},
+    report::{BenchRunReport, SubmissionPace},
+    run::SystemUnderTest,
+    search::{HighestRateSearch, RateTrialOutcome},
 };
 
 /// A rate is sustained when this share of all transactions is final within `--max-p99`.
@@ -48,14 +48,14 @@ pub struct RateTrial {
     /// Accepted transactions that were not final after the run, whatever became of them.
     pub unfinished: usize,
     /// Latencies until the transactions were final, milliseconds.
-    pub final_ms: Option<Percentiles>,
+    pub final_ms: Option<LatencyPercentilesMs>,
     /// Largest resident set of a node on this machine, MB (10^6 bytes).
     pub node_rss_mb_max: Option<f64>,
 }
 
 /// The highest rate that a system sustains, and how it was found.
 #[derive(Clone, Debug, Serialize)]
-pub struct Highest {
+pub struct HighestRateReport {
     /// Transactions per second; `None` if no rate was sustained.
     pub rate: Option<f64>,
     /// The time within which 99 % had to be final, milliseconds.
@@ -68,23 +68,27 @@ pub struct Highest {
     /// goodput of all runs.
     pub kept_under_overload: Option<f64>,
     /// The report of the last run at the highest rate.
-    pub report: Option<Report>,
+    pub report: Option<BenchRunReport>,
 }
 
 /// Finds the highest rate at which 99 of 100 transactions are final within `--max-p99`.
 ///
 /// # Errors
 /// As [`run`].
-pub async fn find_max(args: &LoadArgs, gateway_at: FindGateway) -> anyhow::Result<Highest> {
+pub async fn find_max(
+    args: &LoadArgs,
+    gateway_at: FindGateway,
+) -> anyhow::Result<HighestRateReport> {
     args.pace()?;
     ensure!(
         args.rate != Some(0.0),
-        Usage("--find-max starts at --rate: it must be above 0".to_owned())
+        UsageError("--find-max starts at --rate: it must be above 0".to_owned())
     );
 
-    let mut system = System::prepare(args, gateway_at).await?;
-    let limit = system.limit.transactions_per_s;
-    let mut search = Search::new(args.rate.unwrap_or(limit * FIRST_RATE_FRACTION).round());
+    let mut system = SystemUnderTest::prepare(args, gateway_at).await?;
+    let limit = system.signature_limit.transactions_per_s;
+    let mut search =
+        HighestRateSearch::new(args.rate.unwrap_or(limit * FIRST_RATE_FRACTION).round());
     let max_p99_ms = args.max_p99.as_secs_f64() * 1e3;
     let mut interrupt = CtrlCHandler::new();
 
@@ -94,7 +98,7 @@ pub async fn find_max(args: &LoadArgs, gateway_at: FindGateway) -> anyhow::Resul
     while let Some(rate) = search.next_rate() {
         let duration = Duration::from_secs_f64(MIN_TRANSACTIONS_PER_STEP / rate).max(args.duration);
         let report = system
-            .run(args, Pace::Rate(rate), duration, &mut interrupt)
+            .run(args, SubmissionPace::Rate(rate), duration, &mut interrupt)
             .await?;
         if report.interrupted {
             break;
@@ -103,9 +107,9 @@ pub async fn find_max(args: &LoadArgs, gateway_at: FindGateway) -> anyhow::Resul
         let step = RateTrial::new(rate, &report, max_p99_ms);
         let in_time = step.in_time;
         search.record(match in_time {
-            share if share >= SUSTAINED_SHARE => Outcome::Sustained,
-            share if share >= OVERLOADED_SHARE => Outcome::Missed,
-            _ => Outcome::Overloaded,
+            share if share >= SUSTAINED_SHARE => RateTrialOutcome::Sustained,
+            share if share >= OVERLOADED_SHARE => RateTrialOutcome::Missed,
+            _ => RateTrialOutcome::Overloaded,
         });
         steps.push(step);
         if search.highest() == Some(rate) {
@@ -131,7 +135,12 @@ pub async fn find_max(args: &LoadArgs, gateway_at: FindGateway) -> anyhow::Resul
         .flat_map(|rate| OVERLOAD_FACTORS.map(|times| (rate * times).round()))
     {
         let report = system
-            .run(args, Pace::Rate(rate), args.duration, &mut interrupt)
+            .run(
+                args,
+                SubmissionPace::Rate(rate),
+                args.duration,
+                &mut interrupt,
+            )
             .await?;
         if report.interrupted {
             kept_under_overload = None;
@@ -150,7 +159,7 @@ pub async fn find_max(args: &LoadArgs, gateway_at: FindGateway) -> anyhow::Resul
         ));
     }
 
-    Ok(Highest {
+    Ok(HighestRateReport {
         rate,
         max_p99_ms,
         kept_under_overload,
@@ -161,7 +170,7 @@ pub async fn find_max(args: &LoadArgs, gateway_at: FindGateway) -> anyhow::Resul
 }
 
 impl RateTrial {
-    fn new(rate: f64, report: &Report, max_p99_ms: f64) -> Self {
+    fn new(rate: f64, report: &BenchRunReport, max_p99_ms: f64) -> Self {
         let nodes = report.processes.iter().filter(|process| process.is_node());
         Self {
             rate,
@@ -174,11 +183,11 @@ impl RateTrial {
     }
 }
 
-impl Highest {
+impl HighestRateReport {
     /// Returns the result as text for people.
     pub fn text(&self) -> String {
         let row = |step: &RateTrial| {
-            let latency = |value_of: fn(&Percentiles) -> f64| {
+            let latency = |value_of: fn(&LatencyPercentilesMs) -> f64| {
                 let found = step.final_ms.as_ref().map(value_of);
                 table::plain(found.map_or("-".to_owned(), |ms| format!("{ms:.1}")))
             };
@@ -239,14 +248,14 @@ impl Highest {
             }
         }
 
-        let latency_line = |name: &str, value_of: fn(&Percentiles) -> f64| Line {
+        let latency_line = |name: &str, value_of: fn(&LatencyPercentilesMs) -> f64| ChartLine {
             name: name.to_owned(),
             points: steps
                 .iter()
                 .filter_map(|step| Some((step.rate, value_of(step.final_ms.as_ref()?))))
                 .collect(),
         };
-        let rate_line = |name: &str, value_of: fn(&RateTrial) -> f64| Line {
+        let rate_line = |name: &str, value_of: fn(&RateTrial) -> f64| ChartLine {
             name: name.to_owned(),
             points: steps
                 .iter()
@@ -256,7 +265,7 @@ impl Highest {
         let chart = |title: &str, y_label: &str, lines| Chart {
             title: title.to_owned(),
             x_label: "transactions offered per second".to_owned(),
-            ticks: ticks.clone(),
+            x_ticks: ticks.clone(),
             y_label: y_label.to_owned(),
             lines,
         };

@@ -19,7 +19,7 @@ pub(super) struct Latencies(Histogram<u64>);
 
 /// Percentiles of latencies, milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
-pub struct Percentiles {
+pub struct LatencyPercentilesMs {
     /// The median.
     pub p50: f64,
     /// The 90th percentile.
@@ -57,8 +57,8 @@ impl Latencies {
     }
 
     /// Returns the percentiles; `None` when nothing was recorded.
-    pub(super) fn percentiles(&self) -> Option<Percentiles> {
-        (!self.0.is_empty()).then(|| Percentiles {
+    pub(super) fn percentiles(&self) -> Option<LatencyPercentilesMs> {
+        (!self.0.is_empty()).then(|| LatencyPercentilesMs {
             p50: self.quantile_ms(0.5),
             p90: self.quantile_ms(0.9),
             p99: self.quantile_ms(0.99),
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_curve_rises_from_the_smallest_value_to_the_last_that_counts() {
+    fn the_percentile_curve_is_monotonic_and_passes_through_the_minimum_p90_and_p99() {
         let curve = of(1..=1_000).curve();
         assert!(curve.is_sorted_by(|a, b| a.0 <= b.0 && a.1 <= b.1));
         let at = |place: f64| curve.iter().find(|(x, _)| (x - place).abs() < 1e-9);

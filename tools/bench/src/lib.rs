@@ -44,7 +44,7 @@ use std::{num::NonZeroUsize, path::PathBuf, process::ExitCode, time::Duration};
 use anyhow::Context;
 use axolotl_client::{
     options::{self, OutputArgs, RegistryArgs, RpcTokenArgs},
-    output::{self, Usage},
+    output::{self, UsageError},
     registry::RegistryClient,
 };
 use axolotl_service::user_file::value::list;
@@ -52,20 +52,20 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 
 pub use self::{
-    highest::{Highest, RateTrial, find_max},
-    latency::Percentiles,
+    highest::{HighestRateReport, RateTrial, find_max},
+    latency::LatencyPercentilesMs,
     limit::SignatureLimit,
-    processes::{FindGateway, ProcessUse},
+    processes::{FindGateway, ProcessResourceUsage},
     reads::ReadReport,
-    report::{Pace, Report},
+    report::{BenchRunReport, SubmissionPace},
     subscribers::SubscriberReport,
-    watch::Unfinished,
+    watch::UnfinishedTransactions,
     workload::Workload,
 };
 use self::{
     load::StopSignal,
     plot::Chart,
-    run::{System, transaction_count},
+    run::{SystemUnderTest, transaction_count},
 };
 
 /// Arguments of `axolotl bench`.
@@ -111,40 +111,40 @@ pub struct LoadArgs {
     #[arg(long, value_name = "N", conflicts_with = "in_flight")]
     pub rate: Option<f64>,
     /// Transactions in flight, the next one sent when one is final (closed loop).
-    #[arg(long, value_parser = options::count, value_name = "N")]
+    #[arg(long, value_parser = options::parse_positive, value_name = "N")]
     pub in_flight: Option<NonZeroUsize>,
     /// Fraction of reads among all requests, from 0 to 0.99.
     #[arg(long, default_value_t = 0.0, value_name = "SHARE")]
     pub reads: f64,
     /// How long to submit transactions.
-    #[arg(long, default_value = "10s", value_parser = options::time, value_name = "TIME")]
+    #[arg(long, default_value = "10s", value_parser = options::parse_duration, value_name = "TIME")]
     pub duration: Duration,
     /// Find the highest rate with a p99 time to finality within --max-p99, using runs of --duration that start at --rate.
     #[arg(long, conflicts_with = "in_flight")]
     pub find_max: bool,
     /// The p99 time to finality that --find-max allows.
-    #[arg(long, default_value = "200ms", value_parser = options::time, value_name = "TIME", requires = "find_max")]
+    #[arg(long, default_value = "200ms", value_parser = options::parse_duration, value_name = "TIME", requires = "find_max")]
     pub max_p99: Duration,
     /// After --find-max, offer 1.5, 2 and 3 times the highest rate, to measure throughput under overload.
     #[arg(long, requires = "find_max")]
     pub overload: bool,
     /// Number of senders in an open loop; by default half the rate, from 10 to 1000.
-    #[arg(long, value_parser = options::count, value_name = "N", conflicts_with = "in_flight")]
+    #[arg(long, value_parser = options::parse_positive, value_name = "N", conflicts_with = "in_flight")]
     pub senders: Option<NonZeroUsize>,
     /// Number of recipients of the workloads erc20 and transfer-random.
-    #[arg(long, default_value = "10000", value_parser = options::count, value_name = "N")]
+    #[arg(long, default_value = "10000", value_parser = options::parse_positive, value_name = "N")]
     pub holders: NonZeroUsize,
     /// Transactions per HTTP request; they are due at the same time.
-    #[arg(long, default_value = "1", value_parser = options::count, value_name = "N")]
+    #[arg(long, default_value = "1", value_parser = options::parse_positive, value_name = "N")]
     pub batch: NonZeroUsize,
     /// Most concurrent requests with transactions to one address; at this limit an open loop falls behind its schedule.
-    #[arg(long, default_value = "256", value_parser = options::count, value_name = "N")]
+    #[arg(long, default_value = "256", value_parser = options::parse_positive, value_name = "N")]
     pub connections: NonZeroUsize,
     /// Send transactions and reads over WebSocket rather than by HTTP requests.
     #[arg(long)]
     pub websocket: bool,
     /// WebSocket clients that subscribe to all logs and new heads meanwhile; each must receive everything once, in order.
-    #[arg(long, value_parser = options::count, value_name = "N")]
+    #[arg(long, value_parser = options::parse_positive, value_name = "N")]
     pub subscribers: Option<NonZeroUsize>,
     /// Plot the latencies to this SVG file; with --find-max, also the goodput.
     #[arg(long, value_name = "FILE")]
@@ -164,10 +164,10 @@ pub struct LoadArgs {
     #[arg(long, value_name = "FILE")]
     pub funder_key_file: Option<PathBuf>,
     /// Polling interval when a node has no new block.
-    #[arg(long, default_value = "2ms", value_parser = options::time, value_name = "TIME")]
+    #[arg(long, default_value = "2ms", value_parser = options::parse_duration, value_name = "TIME")]
     pub poll_interval: Duration,
     /// How long to wait for finality after the last transaction is submitted.
-    #[arg(long, default_value = "30s", value_parser = options::time, value_name = "TIME")]
+    #[arg(long, default_value = "30s", value_parser = options::parse_duration, value_name = "TIME")]
     pub drain: Duration,
     #[command(flatten)]
     output: OutputArgs,
@@ -183,7 +183,7 @@ const EXIT_INTERRUPTED: i32 = 130;
 /// Handles Ctrl-C. The first press ends the load early, and the results so far are reported. The
 /// second press exits the program.
 struct CtrlCHandler {
-    stop: tokio::sync::watch::Sender<bool>,
+    stop_sender: tokio::sync::watch::Sender<bool>,
     is_listening: bool,
 }
 
@@ -193,7 +193,7 @@ impl CtrlCHandler {
     fn new() -> Self {
         let (stop, _) = tokio::sync::watch::channel(false);
         Self {
-            stop,
+            stop_sender: stop,
             is_listening: false,
         }
     }
@@ -203,7 +203,7 @@ impl CtrlCHandler {
     fn listen(&mut self) -> StopSignal {
         if !self.is_listening {
             self.is_listening = true;
-            let stop = self.stop.clone();
+            let stop = self.stop_sender.clone();
             tokio::spawn(async move {
                 if tokio::signal::ctrl_c().await.is_ok() {
                     stop.send_replace(true);
@@ -216,7 +216,7 @@ impl CtrlCHandler {
                 }
             });
         }
-        self.stop.subscribe()
+        self.stop_sender.subscribe()
     }
 }
 
@@ -248,7 +248,10 @@ pub async fn run(
         let highest = find_max(&args, gateway_at).await?;
         print(&args, &highest, &highest.text())?;
         write_plot(&args, &highest.charts())?;
-        highest.report.as_ref().is_some_and(Report::is_clean)
+        highest
+            .report
+            .as_ref()
+            .is_some_and(BenchRunReport::is_clean)
     } else {
         let report = measure(&args, gateway_at).await?;
         print(&args, &report, &report.text())?;
@@ -280,23 +283,25 @@ fn write_plot(args: &LoadArgs, charts: &[Chart]) -> anyhow::Result<()> {
 
 impl LoadArgs {
     /// Validates `--reads` and `--rate`, and returns the pace at which transactions are submitted.
-    fn pace(&self) -> Result<Pace, Usage> {
+    fn pace(&self) -> Result<SubmissionPace, UsageError> {
         if !(0.0..=MAX_READ_SHARE).contains(&self.reads) {
             let reads = self.reads;
-            return Err(Usage(format!(
+            return Err(UsageError(format!(
                 "--reads {reads}: expected a share from 0 to {MAX_READ_SHARE}"
             )));
         }
 
         if let Some(count) = self.in_flight {
-            return Ok(Pace::InFlight(count.get()));
+            return Ok(SubmissionPace::InFlight(count.get()));
         }
 
         let rate = self.rate.unwrap_or(DEFAULT_RATE);
         if !rate.is_finite() || rate < 0.0 {
-            return Err(Usage(format!("--rate {rate}: expected a number from 0")));
+            return Err(UsageError(format!(
+                "--rate {rate}: expected a number from 0"
+            )));
         }
-        Ok(Pace::Rate(rate))
+        Ok(SubmissionPace::Rate(rate))
     }
 }
 
@@ -304,15 +309,15 @@ impl LoadArgs {
 ///
 /// # Errors
 /// As [`run`].
-pub async fn measure(args: &LoadArgs, gateway_at: FindGateway) -> anyhow::Result<Report> {
+pub async fn measure(args: &LoadArgs, gateway_at: FindGateway) -> anyhow::Result<BenchRunReport> {
     let pace = args.pace()?;
-    if let Pace::Rate(_) = pace {
+    if let SubmissionPace::Rate(_) = pace {
         // Reject an invalid transaction count before anything is sent. A closed loop's count
         // depends on the signature limit, which has not been measured yet.
         transaction_count(args, pace, args.duration, f64::INFINITY)?;
     }
 
-    let mut system = System::prepare(args, gateway_at).await?;
+    let mut system = SystemUnderTest::prepare(args, gateway_at).await?;
     let interrupt = &mut CtrlCHandler::new();
     system.run(args, pace, args.duration, interrupt).await
 }

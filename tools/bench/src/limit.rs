@@ -9,7 +9,7 @@ use alloy_consensus::{TxEnvelope, transaction::SignerRecoverable};
 use alloy_eips::eip2718::Decodable2718;
 use alloy_primitives::U256;
 use anyhow::Context;
-use axolotl_client::accounts::{Account, DEV_SECRETS, Fees};
+use axolotl_client::accounts::{DEV_SECRETS, Eip1559Fees, SigningAccount};
 use serde::Serialize;
 
 /// Time of the measurement.
@@ -46,8 +46,11 @@ impl SignatureLimit {
 fn recoveries_per_s() -> f64 {
     let signed: Vec<TxEnvelope> = (0..DEV_SECRETS.len())
         .filter_map(|index| {
-            let account = Account::dev(index);
-            let fees = Fees { max_fee: 1, tip: 1 };
+            let account = SigningAccount::dev(index);
+            let fees = Eip1559Fees {
+                max_fee_per_gas: 1,
+                max_priority_fee_per_gas: 1,
+            };
             let signed = account.transfer(1, 0, account.address(), U256::ONE, fees);
             TxEnvelope::decode_2718_exact(&signed.raw).ok()
         })
@@ -81,7 +84,8 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn nodes_share_the_signatures_of_their_machine() {
+    async fn the_throughput_limit_is_the_machines_signature_recovery_rate_divided_by_the_node_count()
+     {
         let limit = SignatureLimit::measure(4).await.unwrap();
         assert!(limit.recoveries_per_s > 100.0, "{limit:?}");
         let shared = 4.0 * limit.transactions_per_s;

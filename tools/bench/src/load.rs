@@ -8,13 +8,15 @@ use std::{
     time::{Duration, Instant},
 };
 
-use axolotl_client::json_rpc::{Endpoint, RpcError, refused, unexpected};
+use axolotl_client::json_rpc::{JsonRpcEndpoint, RpcError, refused, unexpected};
 use axolotl_service::url_secrets;
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 use tokio::sync::{Notify, Semaphore, watch};
 
-use super::{book::TransactionBook, plan::Plan, reads::Reads, sockets::SocketPool};
+use super::{
+    book::TransactionBook, plan::TransactionPlan, reads::BenchReadLoad, sockets::SocketPool,
+};
 
 /// Pause of a sender of a closed loop after a refusal.
 const REFUSED_PAUSE: Duration = Duration::from_millis(20);
@@ -26,7 +28,7 @@ const GAP_BATCH_SIZE: usize = 50;
 /// A node that receives requests. The requests are serialised beforehand, so that the bench takes
 /// little CPU time from the nodes.
 #[derive(Clone, Debug)]
-pub(super) enum Target {
+pub(super) enum BenchTargetNode {
     /// Sends each request as an HTTP POST.
     Http {
         /// Keeps the connections.
@@ -38,19 +40,19 @@ pub(super) enum Target {
     WebSocket(Arc<SocketPool>),
 }
 
-impl Target {
+impl BenchTargetNode {
     /// Creates an HTTP target whose requests time out after `timeout`.
     ///
     /// # Errors
     /// When the HTTP client cannot be set up.
-    pub(super) fn new(node: &Endpoint, timeout: Duration) -> Result<Self, reqwest::Error> {
+    pub(super) fn new(node: &JsonRpcEndpoint, timeout: Duration) -> Result<Self, reqwest::Error> {
         let client = node.http_client(timeout)?;
         let url = node.url.clone();
         Ok(Self::Http { client, url })
     }
 
     /// Creates a WebSocket target whose requests time out after `timeout`.
-    pub(super) fn websocket(node: &Endpoint, timeout: Duration) -> Self {
+    pub(super) fn websocket(node: &JsonRpcEndpoint, timeout: Duration) -> Self {
         Self::WebSocket(Arc::new(SocketPool::new(node.clone(), timeout)))
     }
 
@@ -79,7 +81,7 @@ impl Target {
         };
         answer.await.map_err(|error| RpcError::Unreachable {
             url: url_secrets::shown(url),
-            why: axolotl_client::http::cause(&error),
+            why: axolotl_client::http::describe_error(&error),
             is_silent: error.is_connect() || error.is_timeout(),
         })
     }
@@ -131,62 +133,62 @@ async fn wait_until(due: Instant) {
 
 /// When the requests of an open loop are due.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Schedule {
+pub(super) struct OpenLoopSchedule {
     /// When the first requests are due.
     pub(super) started_at: Instant,
     /// Requests a second.
     pub(super) requests_per_s: f64,
     /// Requests that are due at the same time.
-    pub(super) batch_size: usize,
+    pub(super) requests_per_batch: usize,
 }
 
-impl Schedule {
+impl OpenLoopSchedule {
     /// Returns when request `index` is due.
     pub(super) fn due(&self, index: usize) -> Instant {
-        let first = index - index % self.batch_size;
+        let first = index - index % self.requests_per_batch;
         self.started_at + Duration::from_secs_f64(first as f64 / self.requests_per_s)
     }
 }
 
 /// A running load.
-pub(super) struct Load {
-    targets: Vec<Target>,
-    pub(super) plan: Plan,
+pub(super) struct RunningLoad {
+    targets: Vec<BenchTargetNode>,
+    pub(super) plan: TransactionPlan,
     book: Mutex<TransactionBook>,
     /// Transactions per request. This many consecutive senders form a *group*, which sends together
     /// and always to the same node, so that each sender's transactions arrive in nonce order.
-    batch_size: usize,
+    transactions_per_request: usize,
     /// One for each group. Notified when a transaction of that group becomes final.
-    group_finalised: Vec<Notify>,
+    finality_signal_by_group: Vec<Notify>,
     /// Notified after each block with transactions of the plan, and after each answer that leaves
     /// no transaction open.
     pub(super) book_changed: Notify,
     /// One for each node, to limit concurrent requests. Time spent waiting for a permit counts
     /// towards the latency of the transactions that are due meanwhile.
-    request_permits: Vec<Arc<Semaphore>>,
+    request_permits_by_node: Vec<Arc<Semaphore>>,
 }
 
-impl Load {
+impl RunningLoad {
     /// Returns the load of a plan, not started.
     pub(super) fn new(
-        targets: Vec<Target>,
-        plan: Plan,
+        targets: Vec<BenchTargetNode>,
+        plan: TransactionPlan,
         batch_size: usize,
         connections: usize,
     ) -> Self {
         let senders = plan.senders.len();
         let permits = connections.min(Semaphore::MAX_PERMITS);
-        let semaphore = |_: &Target| Arc::new(Semaphore::new(permits));
+        let semaphore = |_: &BenchTargetNode| Arc::new(Semaphore::new(permits));
         Self {
             book: Mutex::new(TransactionBook::new(plan.transactions.len(), senders)),
-            group_finalised: (0..senders.div_ceil(batch_size))
+            finality_signal_by_group: (0..senders.div_ceil(batch_size))
                 .map(|_| Notify::new())
                 .collect(),
-            request_permits: targets.iter().map(semaphore).collect(),
+            request_permits_by_node: targets.iter().map(semaphore).collect(),
             book_changed: Notify::new(),
             targets,
             plan,
-            batch_size,
+            transactions_per_request: batch_size,
         }
     }
 
@@ -195,13 +197,13 @@ impl Load {
     }
 
     /// Returns the node for `number`, chosen round-robin.
-    pub(super) fn target(&self, number: usize) -> &Target {
+    pub(super) fn target(&self, number: usize) -> &BenchTargetNode {
         &self.targets[number % self.targets.len()]
     }
 
     /// Returns the group of a transaction's sender. A group sends together, and to the same node.
     fn group_of(&self, index: usize) -> usize {
-        index % self.plan.senders.len() / self.batch_size
+        index % self.plan.senders.len() / self.transactions_per_request
     }
 
     /// Returns transactions by the number of the node that they were sent to.
@@ -225,14 +227,14 @@ impl Load {
             indices.iter().for_each(|index| book.include(*index, now));
         }
         for index in indices {
-            self.group_finalised[self.group_of(*index)].notify_one();
+            self.finality_signal_by_group[self.group_of(*index)].notify_one();
         }
         self.book_changed.notify_one();
     }
 
     /// Returns the request that sends these transactions.
     fn body(&self, indices: &[usize]) -> Vec<u8> {
-        let request = |index: &usize| &self.plan.transactions[*index].request[..];
+        let request = |index: &usize| &self.plan.transactions[*index].serialised_request[..];
         if let [one] = indices {
             return request(one).to_vec();
         }
@@ -244,7 +246,7 @@ impl Load {
     }
 
     /// Sends transactions to one node and records the answers.
-    pub(super) async fn send(&self, target: &Target, indices: &[usize]) {
+    pub(super) async fn send(&self, target: &BenchTargetNode, indices: &[usize]) {
         let answer = match target.post(self.body(indices)).await {
             // Retry once, because a node may close an idle connection just as it is reused.
             Err(RpcError::Unreachable {
@@ -301,7 +303,7 @@ impl Load {
     /// most that the loop itself fell behind the schedule. Requests may still be in flight.
     pub(super) async fn open_loop(
         self: Arc<Self>,
-        schedule: Schedule,
+        schedule: OpenLoopSchedule,
         count: usize,
         mut stop: StopSignal,
     ) -> Duration {
@@ -322,7 +324,7 @@ impl Load {
                 let mut book = self.book();
                 let now = Instant::now();
                 while next < count && schedule.due(next) <= now {
-                    let group = next % senders / self.batch_size;
+                    let group = next % senders / self.transactions_per_request;
                     let taken = book.take(next % senders, schedule.due(next));
                     match due_by_group.last_mut() {
                         Some((last, indices)) if *last == group => indices.extend(taken),
@@ -336,7 +338,8 @@ impl Load {
                 .into_iter()
                 .filter(|(_, indices)| !indices.is_empty())
             {
-                let semaphore = Arc::clone(&self.request_permits[group % self.targets.len()]);
+                let semaphore =
+                    Arc::clone(&self.request_permits_by_node[group % self.targets.len()]);
                 let permit = semaphore.acquire_owned().await;
                 let permit = permit.expect("the semaphore is never closed");
                 let load = Arc::clone(&self);
@@ -352,7 +355,7 @@ impl Load {
     /// Waits until none of these transactions is open: each is final or refused.
     async fn settled(&self, indices: &[usize]) {
         while indices.iter().any(|index| self.book().is_open(*index)) {
-            self.group_finalised[self.group_of(indices[0])]
+            self.finality_signal_by_group[self.group_of(indices[0])]
                 .notified()
                 .await;
         }
@@ -364,11 +367,11 @@ impl Load {
         self: Arc<Self>,
         group: usize,
         end: Instant,
-        (reads, reads_per_transaction): (Arc<Reads>, f64),
+        (reads, reads_per_transaction): (Arc<BenchReadLoad>, f64),
         mut stop: StopSignal,
     ) {
-        let first = group * self.batch_size;
-        let senders = first..(first + self.batch_size).min(self.plan.senders.len());
+        let first = group * self.transactions_per_request;
+        let senders = first..(first + self.transactions_per_request).min(self.plan.senders.len());
         let mut due_reads = 0.0;
         while Instant::now() < end && !*stop.borrow() {
             let now = Instant::now();
@@ -378,7 +381,7 @@ impl Load {
                 return;
             }
 
-            let permit = self.request_permits[group % self.targets.len()]
+            let permit = self.request_permits_by_node[group % self.targets.len()]
                 .acquire()
                 .await;
             let permit = permit.expect("the semaphore is never closed");

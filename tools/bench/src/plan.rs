@@ -4,11 +4,11 @@ use std::{collections::HashMap, sync::Arc};
 
 use alloy_primitives::{Address, B256, Bytes, U256};
 use anyhow::Context;
-use axolotl_client::accounts::{Account, Fees, Signed};
+use axolotl_client::accounts::{Eip1559Fees, SignedTransaction, SigningAccount};
 use serde_json::json;
 
 use super::{
-    treasury::{Action, Treasury},
+    treasury::{Treasury, TreasuryTransactionIntent},
     workload::DeployedWorkload,
 };
 
@@ -20,22 +20,22 @@ pub(super) struct PlannedTx {
     pub(super) hash: B256,
     /// The serialised JSON-RPC request, without the brackets of a batch. Its ID is the
     /// transaction's index.
-    pub(super) request: Bytes,
+    pub(super) serialised_request: Bytes,
 }
 
 /// All transactions of a run.
-pub(super) struct Plan {
+pub(super) struct TransactionPlan {
     pub(super) transactions: Vec<PlannedTx>,
     pub(super) index_by_hash: HashMap<B256, usize>,
     pub(super) senders: Vec<Address>,
 }
 
 struct PlanSigner {
-    accounts: Vec<Account>,
+    accounts: Vec<SigningAccount>,
     senders: Vec<Address>,
     deployed_workload: DeployedWorkload,
     chain_id: u64,
-    fees: Fees,
+    fees: Eip1559Fees,
 }
 
 impl PlanSigner {
@@ -43,18 +43,18 @@ impl PlanSigner {
         let account = &self.accounts[index % self.accounts.len()];
         let nonce = (index / self.accounts.len()) as u64;
         let action = self.deployed_workload.action(&self.senders, index);
-        let Signed { hash, raw } = action.sign(account, self.chain_id, nonce, self.fees);
+        let SignedTransaction { hash, raw } = action.sign(account, self.chain_id, nonce, self.fees);
         let request = json!({
             "jsonrpc": "2.0", "id": index, "method": "eth_sendRawTransaction", "params": [raw],
         });
         PlannedTx {
             hash,
-            request: request.to_string().into_bytes().into(),
+            serialised_request: request.to_string().into_bytes().into(),
         }
     }
 }
 
-impl Plan {
+impl TransactionPlan {
     /// Creates and funds `senders` accounts and signs `count` transactions; the senders take turns.
     ///
     /// # Errors
@@ -66,8 +66,9 @@ impl Plan {
         count: usize,
         progress: &dyn Fn(String),
     ) -> anyhow::Result<Self> {
-        let accounts: Vec<Account> = (0..senders).map(|_| Account::random()).collect();
-        let senders: Vec<Address> = accounts.iter().map(Account::address).collect();
+        let accounts: Vec<SigningAccount> =
+            (0..senders).map(|_| SigningAccount::random()).collect();
+        let senders: Vec<Address> = accounts.iter().map(SigningAccount::address).collect();
 
         if count > 0 {
             progress(format!("funding {} senders", senders.len()));
@@ -75,7 +76,8 @@ impl Plan {
                 .action(&senders, 0)
                 .max_cost(treasury.fees);
             let funds_per_sender = cost_per_transaction * U256::from(count.div_ceil(senders.len()));
-            let fund = |sender: &Address| Action::transfer(*sender, funds_per_sender);
+            let fund =
+                |sender: &Address| TreasuryTransactionIntent::transfer(*sender, funds_per_sender);
             treasury.send(senders.iter().map(fund).collect()).await?;
             treasury
                 .send(deployed_workload.sender_setup_actions(&senders))

@@ -28,7 +28,7 @@ pub(super) type Tick = (f64, String);
 
 /// One line of a chart.
 #[derive(Clone, Debug)]
-pub(super) struct Line {
+pub(super) struct ChartLine {
     /// Name in the legend.
     pub(super) name: String,
     /// Points from left to right.
@@ -42,9 +42,9 @@ pub(super) struct Chart {
     pub(super) title: String,
     pub(super) x_label: String,
     /// Labelled values on the x-axis, ascending. The axis spans all ticks and all points.
-    pub(super) ticks: Vec<Tick>,
+    pub(super) x_ticks: Vec<Tick>,
     pub(super) y_label: String,
-    pub(super) lines: Vec<Line>,
+    pub(super) lines: Vec<ChartLine>,
 }
 
 /// The range of values that an axis shows.
@@ -138,7 +138,7 @@ impl Chart {
     pub(super) fn svg(&self) -> String {
         let points = || self.lines.iter().flat_map(|line| &line.points);
         let x_values = points().map(|(x, _)| *x);
-        let x_range = AxisRange::of(x_values.chain(self.ticks.iter().map(|(x, _)| *x)));
+        let x_range = AxisRange::of(x_values.chain(self.x_ticks.iter().map(|(x, _)| *x)));
 
         // Zero has no logarithm, so draw any latency below a microsecond as one microsecond.
         let clamp_y = |value: f64| value.max(1e-3);
@@ -185,7 +185,7 @@ impl Chart {
                 &y_tick.to_string(),
             );
         }
-        for (value, label) in &self.ticks {
+        for (value, label) in &self.x_ticks {
             text(
                 x(*value),
                 HEIGHT - MARGIN_BOTTOM + 18.0,
@@ -242,9 +242,9 @@ mod tests {
         Chart {
             title: "a < b & c".to_owned(),
             x_label: "percentile".to_owned(),
-            ticks: vec![(0.0, "0".to_owned()), (2.0, "99".to_owned())],
+            x_ticks: vec![(0.0, "0".to_owned()), (2.0, "99".to_owned())],
             y_label: "ms".to_owned(),
-            lines: vec![Line {
+            lines: vec![ChartLine {
                 name: "final".to_owned(),
                 points,
             }],
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn every_chart_is_a_document_for_light_and_dark_pages() {
+    fn charts_render_as_svg_with_dark_mode_support_even_for_empty_or_flat_data() {
         for points in [vec![], vec![(1.0, 0.0)], vec![(0.0, 3.0), (3.0, 3.0)]] {
             let svg = chart(points.clone()).svg();
             assert!(svg.starts_with("<svg ") && svg.ends_with("</svg>\n"));
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn charts_lie_below_each_other() {
+    fn several_charts_are_stacked_vertically_in_one_svg() {
         let one = chart(vec![(0.0, 1.0), (1.0, 2.0)]);
         assert_eq!(document(std::slice::from_ref(&one)), one.svg());
         let both = document(&[one.clone(), one]);

@@ -16,7 +16,7 @@ pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Resources that one process used during the run.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct ProcessUse {
+pub struct ProcessResourceUsage {
     /// Label of the node, `registry`, `gateway` or `bench`.
     pub name: String,
     /// Process id.
@@ -36,7 +36,7 @@ const GATEWAY: &str = "gateway";
 /// Name of the bench itself.
 pub(super) const BENCH: &str = "bench";
 
-impl ProcessUse {
+impl ProcessResourceUsage {
     pub(super) fn is_node(&self) -> bool {
         ![REGISTRY, GATEWAY, BENCH].contains(&self.name.as_str())
     }
@@ -82,35 +82,35 @@ pub(super) fn gateway_among(urls: &[String], gateway_at: FindGateway) -> Option<
 struct WatchedProcess {
     name: String,
     pid: u32,
-    ticks_at_start: u64,
+    cpu_ticks_at_start: u64,
     rss_bytes_max: u64,
 }
 
 /// Samples processes from `start` to `finish`.
-pub(super) struct Sampler {
-    started: Instant,
-    watched: Vec<WatchedProcess>,
+pub(super) struct ProcessSampler {
+    started_at: Instant,
+    watched_processes: Vec<WatchedProcess>,
 }
 
-impl Sampler {
+impl ProcessSampler {
     /// Starts sampling. Processes that cannot be read (of another machine or user) are left out.
     pub(super) fn start(processes: Vec<(String, u32)>) -> Self {
         let watched = processes.into_iter().filter_map(|(name, pid)| {
             Some(WatchedProcess {
                 name,
                 pid,
-                ticks_at_start: cpu_ticks(pid)?,
+                cpu_ticks_at_start: cpu_ticks(pid)?,
                 rss_bytes_max: proc_fs::resident_bytes(pid)?,
             })
         });
         Self {
-            watched: watched.collect(),
-            started: Instant::now(),
+            watched_processes: watched.collect(),
+            started_at: Instant::now(),
         }
     }
 
     pub(super) fn sample(&mut self) {
-        for process in &mut self.watched {
+        for process in &mut self.watched_processes {
             if let Some(rss) = proc_fs::resident_bytes(process.pid) {
                 process.rss_bytes_max = process.rss_bytes_max.max(rss);
             }
@@ -119,13 +119,13 @@ impl Sampler {
 
     /// Returns each process's resource use in a run in which `finalised` transactions became final.
     /// A process that has exited is left out.
-    pub(super) fn finish(mut self, finalised: usize) -> Vec<ProcessUse> {
+    pub(super) fn finish(mut self, finalised: usize) -> Vec<ProcessResourceUsage> {
         self.sample();
-        let wall_s = self.started.elapsed().as_secs_f64();
-        let used = self.watched.into_iter().filter_map(|process| {
-            let ticks = cpu_ticks(process.pid)?.saturating_sub(process.ticks_at_start);
+        let wall_s = self.started_at.elapsed().as_secs_f64();
+        let used = self.watched_processes.into_iter().filter_map(|process| {
+            let ticks = cpu_ticks(process.pid)?.saturating_sub(process.cpu_ticks_at_start);
             let cpu_s = ticks as f64 / ticks_per_second() as f64;
-            Some(ProcessUse {
+            Some(ProcessResourceUsage {
                 cpu_percent: cpu_s / wall_s * 100.0,
                 cpu_us_per_transaction: (finalised > 0).then(|| cpu_s * 1e6 / finalised as f64),
                 rss_mb_max: process.rss_bytes_max as f64 / 1e6,
@@ -148,7 +148,8 @@ mod tests {
     #[test]
     fn the_sampler_measures_this_process_and_skips_a_missing_one() {
         let me = std::process::id();
-        let used = Sampler::start(vec![("me".to_owned(), me), ("none".to_owned(), u32::MAX)]);
+        let used =
+            ProcessSampler::start(vec![("me".to_owned(), me), ("none".to_owned(), u32::MAX)]);
         let used = used.finish(10);
         assert_eq!(used.len(), 1, "{used:?}");
         assert!(used[0].rss_mb_max > 0.1, "{used:?}");

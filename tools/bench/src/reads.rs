@@ -17,8 +17,8 @@ use tokio::sync::Semaphore;
 
 use super::{
     book::FailureCounts,
-    latency::{Latencies, Percentiles},
-    load::{Load, Schedule, StopSignal, error_of, stopped},
+    latency::{Latencies, LatencyPercentilesMs},
+    load::{OpenLoopSchedule, RunningLoad, StopSignal, error_of, stopped},
     workload::DeployedWorkload,
 };
 
@@ -34,15 +34,15 @@ const METHODS: [&str; 4] = [
 ];
 
 /// The reads of a run and what became of them.
-pub(super) struct Reads {
+pub(super) struct BenchReadLoad {
     deployed_workload: DeployedWorkload,
-    asked: AtomicUsize,
+    request_count: AtomicUsize,
     outcomes: Mutex<ReadOutcomes>,
 }
 
 #[derive(Default)]
 struct ReadOutcomes {
-    latencies: [Latencies; METHODS.len()],
+    latencies_by_method: [Latencies; METHODS.len()],
     failures: FailureCounts,
 }
 
@@ -52,23 +52,23 @@ pub struct ReadReport {
     /// Reads that were due.
     pub asked: usize,
     /// Latencies of the answers by method, from the moment a read was due, milliseconds.
-    pub latency_ms: BTreeMap<&'static str, Percentiles>,
+    pub latency_ms: BTreeMap<&'static str, LatencyPercentilesMs>,
     /// Reads without a result, by reason.
     pub failed: BTreeMap<String, usize>,
 }
 
-impl Reads {
+impl BenchReadLoad {
     /// Returns the reads of a run with this workload.
     pub(super) fn new(deployed_workload: DeployedWorkload) -> Self {
         Self {
             deployed_workload,
-            asked: AtomicUsize::new(0),
+            request_count: AtomicUsize::new(0),
             outcomes: Mutex::default(),
         }
     }
 
     /// Returns the parameters of read `number`: about a sender, a transaction or the head.
-    fn params(&self, load: &Load, number: usize) -> Value {
+    fn params(&self, load: &RunningLoad, number: usize) -> Value {
         let senders = &load.plan.senders;
         let sender = senders[number % senders.len()];
         match METHODS[number % METHODS.len()] {
@@ -80,7 +80,7 @@ impl Reads {
                     TxKind::Call(to) => Some(to),
                     TxKind::Create => None,
                 };
-                json!([{ "from": sender, "to": to, "value": action.value, "input": action.input }, "latest"])
+                json!([{ "from": sender, "to": to, "value": action.value_wei, "input": action.input }, "latest"])
             }
             "eth_getTransactionReceipt" => {
                 let newest = load.book().newest_final().unwrap_or_default();
@@ -91,8 +91,8 @@ impl Reads {
     }
 
     /// Sends the next read, and records its latency or its failure.
-    pub(super) async fn ask(&self, load: &Load, due: Instant) {
-        let number = self.asked.fetch_add(1, Ordering::Relaxed);
+    pub(super) async fn ask(&self, load: &RunningLoad, due: Instant) {
+        let number = self.request_count.fetch_add(1, Ordering::Relaxed);
         let method = number % METHODS.len();
         let request = json!({
             "jsonrpc": "2.0", "id": number, "method": METHODS[method], "params": self.params(load, number),
@@ -108,7 +108,7 @@ impl Reads {
 
         let mut outcomes = self.outcomes.lock();
         match error {
-            None => outcomes.latencies[method].record(due.elapsed()),
+            None => outcomes.latencies_by_method[method].record(due.elapsed()),
             Some(error) => outcomes.failures.add(&error),
         }
     }
@@ -116,8 +116,8 @@ impl Reads {
     /// Sends `count` reads, each when it is due, unless it is stopped first.
     pub(super) async fn open_loop(
         self: Arc<Self>,
-        load: Arc<Load>,
-        schedule: Schedule,
+        load: Arc<RunningLoad>,
+        schedule: OpenLoopSchedule,
         count: usize,
         mut stop: StopSignal,
     ) {
@@ -142,11 +142,11 @@ impl Reads {
 
     /// Returns what became of the reads; `None` when there were none.
     pub(super) fn report(&self) -> Option<ReadReport> {
-        let asked = self.asked.load(Ordering::Relaxed);
+        let asked = self.request_count.load(Ordering::Relaxed);
         let outcomes = self.outcomes.lock();
         let latency_ms = METHODS
             .iter()
-            .zip(&outcomes.latencies)
+            .zip(&outcomes.latencies_by_method)
             .filter_map(|(method, latencies)| Some((*method, latencies.percentiles()?)));
         (asked > 0).then(|| ReadReport {
             asked,

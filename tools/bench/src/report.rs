@@ -6,27 +6,27 @@ use axolotl_client::table;
 use serde::Serialize;
 
 use super::{
-    latency::{Latencies, Percentiles},
+    latency::{Latencies, LatencyPercentilesMs},
     limit::SignatureLimit,
-    plot::{Chart, Line},
-    processes::ProcessUse,
+    plot::{Chart, ChartLine},
+    processes::ProcessResourceUsage,
     reads::ReadReport,
     subscribers::SubscriberReport,
-    watch::Unfinished,
+    watch::UnfinishedTransactions,
     workload::Workload,
 };
 
 /// How transactions are submitted.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Pace {
+pub enum SubmissionPace {
     /// An open loop: this many transactions and reads per second, however slow the answers are.
     Rate(f64),
     /// A closed loop: this many transactions in flight, with the next sent when one is final.
     InFlight(usize),
 }
 
-impl std::fmt::Display for Pace {
+impl std::fmt::Display for SubmissionPace {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Rate(rate) => write!(f, "{rate:.0} per second"),
@@ -37,7 +37,7 @@ impl std::fmt::Display for Pace {
 
 /// The report of a run.
 #[derive(Clone, Debug, Serialize)]
-pub struct Report {
+pub struct BenchRunReport {
     /// Version of this program.
     pub version: &'static str,
     /// Chain measured.
@@ -47,7 +47,7 @@ pub struct Report {
     /// What the transactions did.
     pub workload: Workload,
     /// How the transactions were submitted.
-    pub pace: Pace,
+    pub pace: SubmissionPace,
     /// For how long transactions were submitted, seconds.
     pub duration_s: f64,
     /// Whether the run was ended early.
@@ -61,7 +61,7 @@ pub struct Report {
     /// Accepted transactions that became final.
     pub finalised: usize,
     /// What became of the accepted transactions that did not become final.
-    pub unfinished: Unfinished,
+    pub unfinished: UnfinishedTransactions,
     /// Transactions offered per second.
     pub offered_per_s: f64,
     /// Goodput: transactions that became final per second, while transactions were submitted.
@@ -73,11 +73,11 @@ pub struct Report {
     /// Goodput divided by the signature limit.
     pub of_signature_limit: f64,
     /// From the moment a transaction was due until a node had accepted it, milliseconds.
-    pub accepted_ms: Option<Percentiles>,
+    pub accepted_ms: Option<LatencyPercentilesMs>,
     /// From the moment a transaction was due until its block was seen, milliseconds.
-    pub final_ms: Option<Percentiles>,
+    pub final_ms: Option<LatencyPercentilesMs>,
     /// From the moment a request was due until its block, its refusal or its timeout, milliseconds.
-    pub outcome_ms: Option<Percentiles>,
+    pub outcome_ms: Option<LatencyPercentilesMs>,
     /// Reads that were mixed in.
     pub reads: Option<ReadReport>,
     /// WebSocket clients that were connected meanwhile.
@@ -97,7 +97,7 @@ pub struct Report {
     pub refusals: BTreeMap<String, usize>,
     /// CPU and memory use of the bench, and of the registry, nodes and gateway that run on this
     /// machine.
-    pub processes: Vec<ProcessUse>,
+    pub processes: Vec<ProcessResourceUsage>,
     /// The latencies until acceptance and until finality, in that order. Used for the plot, and
     /// for the share of transactions that were final in time.
     #[serde(skip)]
@@ -105,8 +105,8 @@ pub struct Report {
 }
 
 /// Returns a table row of percentiles, or `None` if nothing was measured.
-fn percentiles(name: &str, measured: Option<Percentiles>) -> Option<[table::Cell; 6]> {
-    let Percentiles {
+fn percentiles(name: &str, measured: Option<LatencyPercentilesMs>) -> Option<[table::Cell; 6]> {
+    let LatencyPercentilesMs {
         p50,
         p90,
         p99,
@@ -118,7 +118,7 @@ fn percentiles(name: &str, measured: Option<Percentiles>) -> Option<[table::Cell
     Some([name, cell(p50), cell(p90), cell(p99), cell(p999), cell(max)])
 }
 
-impl Report {
+impl BenchRunReport {
     /// Returns whether every accepted transaction is final, every checked receipt is good, and no
     /// subscriber missed anything. After an interrupted run, transactions may still be pending.
     pub fn is_clean(&self) -> bool {
@@ -157,13 +157,13 @@ impl Report {
                 self.finalised_per_s, self.workload
             ),
             x_label: "percentile".to_owned(),
-            ticks: (0..=max_nines as usize)
+            x_ticks: (0..=max_nines as usize)
                 .zip(ticks)
                 .map(|(nines, label)| (nines as f64, label.to_owned()))
                 .collect(),
             y_label: "ms".to_owned(),
             lines: lines
-                .map(|(name, latencies)| Line {
+                .map(|(name, latencies)| ChartLine {
                     name: (*name).to_owned(),
                     points: latencies.curve(),
                 })
@@ -237,7 +237,7 @@ impl Report {
             facts.push(("Note", "the run was interrupted".to_owned()));
         }
 
-        let mut text = table::facts(&facts);
+        let mut text = table::key_value_lines(&facts);
         self.write_tables(&mut text);
         self.write_failures(&mut text);
         text
@@ -275,7 +275,7 @@ impl Report {
             let _ = write!(text, "\n{}", table::render(headings, &rows, false));
         }
 
-        let process_row = |process: &ProcessUse| {
+        let process_row = |process: &ProcessResourceUsage| {
             let cpu_us = process.cpu_us_per_transaction;
             [
                 table::plain(&process.name),
@@ -306,7 +306,7 @@ impl Report {
             let _ = writeln!(text, "{what}: {count} x {why}");
         }
 
-        let Unfinished {
+        let UnfinishedTransactions {
             pending,
             dropped,
             unknown,

@@ -8,23 +8,23 @@ use std::{
 use anyhow::{Context, bail, ensure};
 use axolotl_client::{
     http::rpc_client,
-    json_rpc::{Endpoint, JsonRpc},
+    json_rpc::{JsonRpcClient, JsonRpcEndpoint},
     options::{advise, check_url},
-    output::{self, Usage},
-    registry::{self, url_of},
+    output::{self, UsageError},
+    registry::{self, rpc_url_of},
 };
 use axolotl_common::registry_api::{NodeState, StatusResponse};
-use axolotl_service::{http_client::Trust, url_secrets};
+use axolotl_service::{http_client::TlsTrust, url_secrets};
 use tokio::{sync::watch, task::JoinSet};
 
 use super::{
     FindGateway, LoadArgs,
     limit::SignatureLimit,
-    load::{Load, Schedule, StopSignal, Target, stopped},
-    plan::Plan,
-    processes::{self, Sampler},
-    reads::Reads,
-    report::{Pace, Report},
+    load::{BenchTargetNode, OpenLoopSchedule, RunningLoad, StopSignal, stopped},
+    plan::TransactionPlan,
+    processes::{self, ProcessSampler},
+    reads::BenchReadLoad,
+    report::{BenchRunReport, SubmissionPace},
     sockets::raise_open_file_limit,
     subscribers::{BlockArrivals, Subscribers},
     treasury::Treasury,
@@ -51,13 +51,13 @@ const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(500);
 const INTERRUPTED_DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The system that is measured.
-pub(super) struct System {
-    endpoints: Vec<Endpoint>,
-    nodes: Vec<JsonRpc>,
+pub(super) struct SystemUnderTest {
+    endpoints: Vec<JsonRpcEndpoint>,
+    node_clients: Vec<JsonRpcClient>,
     chain_id: u64,
     /// Registry, gateway and nodes that run on this machine, and the bench.
-    processes: Vec<(String, u32)>,
-    pub(super) limit: SignatureLimit,
+    process_names_and_pids: Vec<(String, u32)>,
+    pub(super) signature_limit: SignatureLimit,
     treasury: Treasury,
     deployed_workload: DeployedWorkload,
 }
@@ -68,7 +68,7 @@ fn healthy_rpc_urls(status: &StatusResponse) -> anyhow::Result<Vec<String>> {
         .nodes
         .values()
         .filter(|node| node.is_approved_for_seat && node.state == NodeState::Healthy)
-        .map(|node| url_of(node).to_owned())
+        .map(|node| rpc_url_of(node).to_owned())
         .collect();
     ensure!(
         !urls.is_empty(),
@@ -77,7 +77,7 @@ fn healthy_rpc_urls(status: &StatusResponse) -> anyhow::Result<Vec<String>> {
     Ok(urls)
 }
 
-async fn common_chain_id(nodes: &[JsonRpc]) -> anyhow::Result<u64> {
+async fn common_chain_id(nodes: &[JsonRpcClient]) -> anyhow::Result<u64> {
     let mut ids = Vec::with_capacity(nodes.len());
     for node in nodes {
         ids.push(node.chain_id().await.map_err(advise)?);
@@ -88,15 +88,15 @@ async fn common_chain_id(nodes: &[JsonRpc]) -> anyhow::Result<u64> {
     if let Some(index) = ids.iter().position(|id| *id != first) {
         bail!(
             "{} is of chain {first}, {} of chain {}; name nodes of one chain",
-            nodes[0].name(),
-            nodes[index].name(),
+            nodes[0].redacted_url(),
+            nodes[index].redacted_url(),
             ids[index]
         );
     }
     Ok(first)
 }
 
-impl System {
+impl SystemUnderTest {
     /// Finds the nodes, measures the signature limit and creates the contracts of the workload.
     ///
     /// # Errors
@@ -130,15 +130,20 @@ impl System {
         };
 
         let token = args.token.read()?;
-        let endpoint = |url| Endpoint {
+        let endpoint = |url| JsonRpcEndpoint {
             url,
             token: token.clone(),
         };
-        let endpoints: Vec<Endpoint> = urls.into_iter().map(endpoint).collect();
-        let client = |endpoint: &Endpoint| {
-            rpc_client(&endpoint.url, Trust::System, token.as_ref(), CALL_TIMEOUT)
+        let endpoints: Vec<JsonRpcEndpoint> = urls.into_iter().map(endpoint).collect();
+        let client = |endpoint: &JsonRpcEndpoint| {
+            rpc_client(
+                &endpoint.url,
+                TlsTrust::System,
+                token.as_ref(),
+                CALL_TIMEOUT,
+            )
         };
-        let nodes: Vec<JsonRpc> = endpoints.iter().map(client).collect::<Result<_, _>>()?;
+        let nodes: Vec<JsonRpcClient> = endpoints.iter().map(client).collect::<Result<_, _>>()?;
         let chain_id = common_chain_id(&nodes).await?;
 
         let mut processes = processes::of_nodes(status.as_ref().ok());
@@ -156,10 +161,10 @@ impl System {
         progress.finish_and_clear();
         Ok(Self {
             endpoints,
-            nodes,
+            node_clients: nodes,
             chain_id,
-            processes,
-            limit,
+            process_names_and_pids: processes,
+            signature_limit: limit,
             treasury,
             deployed_workload,
         })
@@ -172,16 +177,21 @@ impl System {
     pub(super) async fn run(
         &mut self,
         args: &LoadArgs,
-        pace: Pace,
+        pace: SubmissionPace,
         duration: Duration,
         interrupt: &mut super::CtrlCHandler,
-    ) -> anyhow::Result<Report> {
+    ) -> anyhow::Result<BenchRunReport> {
         let batch_size = args.batch.get();
-        let count = transaction_count(args, pace, duration, self.limit.transactions_per_s)?;
+        let count = transaction_count(
+            args,
+            pace,
+            duration,
+            self.signature_limit.transactions_per_s,
+        )?;
         let senders = sender_count(args, pace, count)?;
         let progress = output::spinner("");
         let show = |text: String| progress.set_message(text);
-        let plan = Plan::prepare(
+        let plan = TransactionPlan::prepare(
             &mut self.treasury,
             &self.deployed_workload,
             senders,
@@ -192,11 +202,11 @@ impl System {
         progress.finish_and_clear();
 
         raise_open_file_limit();
-        let target = |endpoint: &Endpoint| {
+        let target = |endpoint: &JsonRpcEndpoint| {
             if args.websocket {
-                Ok(Target::websocket(endpoint, CALL_TIMEOUT))
+                Ok(BenchTargetNode::websocket(endpoint, CALL_TIMEOUT))
             } else {
-                Target::new(endpoint, CALL_TIMEOUT)
+                BenchTargetNode::new(endpoint, CALL_TIMEOUT)
             }
         };
         let targets = self
@@ -204,20 +214,29 @@ impl System {
             .iter()
             .map(target)
             .collect::<Result<_, _>>()?;
-        let load = Arc::new(Load::new(targets, plan, batch_size, args.connections.get()));
-        let reads = Arc::new(Reads::new(self.deployed_workload.clone()));
+        let load = Arc::new(RunningLoad::new(
+            targets,
+            plan,
+            batch_size,
+            args.connections.get(),
+        ));
+        let reads = Arc::new(BenchReadLoad::new(self.deployed_workload.clone()));
 
         // Start the subscribers, the block watcher and the sampler before the load.
         let arrivals = Arc::new(BlockArrivals::default());
         let subscribers = match args.subscribers {
             Some(count) => {
-                let connecting =
-                    Subscribers::connect(&self.endpoints, count.get(), &self.nodes[0], &arrivals);
+                let connecting = Subscribers::connect(
+                    &self.endpoints,
+                    count.get(),
+                    &self.node_clients[0],
+                    &arrivals,
+                );
                 Some(connecting.await?)
             }
             None => None,
         };
-        let first_height = self.nodes[0].block_number().await? + 1;
+        let first_height = self.node_clients[0].block_number().await? + 1;
         arrivals.start_at(first_height);
         let (end_watching, watching) = watch::channel(false);
         let poll_interval = if count == 0 {
@@ -226,14 +245,14 @@ impl System {
             args.poll_interval
         };
         let watcher = tokio::spawn(chain::follow(
-            self.nodes[0].clone(),
+            self.node_clients[0].clone(),
             Arc::clone(&load),
             Arc::clone(&arrivals),
             first_height,
             poll_interval,
             watching,
         ));
-        let mut sampler = Sampler::start(self.processes.clone());
+        let mut sampler = ProcessSampler::start(self.process_names_and_pids.clone());
 
         let stop = interrupt.listen();
         let started_at = Instant::now();
@@ -243,7 +262,7 @@ impl System {
             reads_share: args.reads,
             pace,
             batch_size,
-            count,
+            transaction_count: count,
             started_at,
             duration,
         };
@@ -258,13 +277,13 @@ impl System {
                 max_lateness = &mut generator, if ended.is_none() => {
                     ended = Some(LoadEnd {
                         ended_at: Instant::now(),
-                        max_lateness: max_lateness.context("the sender task exited early")?,
-                        finalised: load.book().finalised,
+                        max_schedule_lag: max_lateness.context("the sender task exited early")?,
+                        finalised_count: load.book().finalised_count,
                     });
                 }
                 _ = tick.tick() => {
                     sampler.sample();
-                    bar.set_position(load.book().finalised as u64);
+                    bar.set_position(load.book().finalised_count as u64);
                     bar.set_message(progress_line(&load, started_at));
                     if ended.is_some() {
                         load.close_gaps().await;
@@ -287,7 +306,7 @@ impl System {
         }
 
         let ended = ended.context("the load has not ended")?;
-        let finalised = load.book().finalised;
+        let finalised = load.book().finalised_count;
         let processes = sampler.finish(finalised);
         end_watching.send_replace(true);
         let blocks = watcher
@@ -296,12 +315,12 @@ impl System {
         bar.finish_and_clear();
 
         let subscribers = match subscribers {
-            Some(subscribers) => Some(subscribers.finish(&self.nodes[0], &arrivals).await?),
+            Some(subscribers) => Some(subscribers.finish(&self.node_clients[0], &arrivals).await?),
             None => None,
         };
         let progress = output::spinner("checking receipts");
-        let unfinished = chain::trace(&self.nodes, &load).await;
-        let receipts = chain::check_receipts(&self.nodes, &load).await;
+        let unfinished = chain::trace(&self.node_clients, &load).await;
+        let receipts = chain::check_receipts(&self.node_clients, &load).await;
         progress.finish_and_clear();
 
         let interrupted = *stop.borrow();
@@ -309,8 +328,8 @@ impl System {
         let seconds = (ended.ended_at - started_at)
             .as_secs_f64()
             .max(f64::MIN_POSITIVE);
-        let finalised_per_s = ended.finalised as f64 / seconds;
-        Ok(Report {
+        let finalised_per_s = ended.finalised_count as f64 / seconds;
+        Ok(BenchRunReport {
             version: env!("CARGO_PKG_VERSION"),
             chain_id: self.chain_id,
             rpc_urls: self
@@ -323,25 +342,25 @@ impl System {
             duration_s: seconds,
             interrupted,
             senders,
-            offered: book.offered,
-            accepted: book.accepted,
-            finalised: book.finalised,
+            offered: book.offered_count,
+            accepted: book.accepted_count,
+            finalised: book.finalised_count,
             unfinished,
-            offered_per_s: book.offered as f64 / seconds,
+            offered_per_s: book.offered_count as f64 / seconds,
             finalised_per_s,
             mgas_per_s: finalised_per_s * blocks.gas_per_transaction() / 1e6,
-            signature_limit: self.limit,
-            of_signature_limit: finalised_per_s / self.limit.transactions_per_s,
+            signature_limit: self.signature_limit,
+            of_signature_limit: finalised_per_s / self.signature_limit.transactions_per_s,
             accepted_ms: book.accept_latencies.percentiles(),
             final_ms: book.finality_latencies.percentiles(),
             outcome_ms: book.outcome_latencies.percentiles(),
             reads: reads.report(),
             subscribers,
-            blocks: blocks.count,
+            blocks: blocks.block_count,
             transactions_in_block_max: blocks.max_run_transactions_per_block,
-            late_ms_max: ended.max_lateness.as_secs_f64() * 1e3,
+            late_ms_max: ended.max_schedule_lag.as_secs_f64() * 1e3,
             receipts_checked: receipts.checked,
-            receipts_bad: receipts.bad,
+            receipts_bad: receipts.missing_or_failed,
             refusals: book.refusals.by_reason(),
             processes,
             latencies: [
@@ -355,19 +374,19 @@ impl System {
 /// Returns how many transactions a run needs, if the machine can check `checked_per_s` per second.
 ///
 /// # Errors
-/// A [`Usage`] error when the run would have no transactions, or too many.
+/// A [`UsageError`] error when the run would have no transactions, or too many.
 pub(super) fn transaction_count(
     args: &LoadArgs,
-    pace: Pace,
+    pace: SubmissionPace,
     duration: Duration,
     checked_per_s: f64,
-) -> Result<usize, Usage> {
+) -> Result<usize, UsageError> {
     let seconds = duration.as_secs_f64();
     let count = match pace {
-        Pace::Rate(rate) => rate * (1.0 - args.reads) * seconds,
+        SubmissionPace::Rate(rate) => rate * (1.0 - args.reads) * seconds,
         // Plan as many transactions as could possibly become final, given the shortest time to
         // finality and the signature limit.
-        Pace::InFlight(count) => {
+        SubmissionPace::InFlight(count) => {
             let turns = seconds / MIN_TIME_TO_FINALITY.as_secs_f64();
             let possible = (count as f64 * turns).min(checked_per_s * seconds);
             possible.max(count as f64)
@@ -380,12 +399,12 @@ pub(super) fn transaction_count(
         _ => MAX_TRANSACTIONS,
     };
     if count > max_count as f64 {
-        return Err(Usage(format!(
+        return Err(UsageError(format!(
             "{count} transactions for {pace} in {seconds} s: at most {max_count} fit in one run; make it shorter"
         )));
     }
-    if count < 1.0 && pace != Pace::Rate(0.0) {
-        return Err(Usage(
+    if count < 1.0 && pace != SubmissionPace::Rate(0.0) {
+        return Err(UsageError(
             "--rate times --duration is less than one transaction; make one of them larger"
                 .to_owned(),
         ));
@@ -397,39 +416,39 @@ pub(super) fn transaction_count(
 struct LoadEnd {
     ended_at: Instant,
     /// The longest delay of the open loop itself.
-    max_lateness: Duration,
+    max_schedule_lag: Duration,
     /// Transactions that were final when the load ended.
-    finalised: usize,
+    finalised_count: usize,
 }
 
 /// Returns how many accounts send. The number is a multiple of the batch size, so that the same
 /// accounts always share a request.
-fn sender_count(args: &LoadArgs, pace: Pace, count: usize) -> anyhow::Result<usize> {
+fn sender_count(args: &LoadArgs, pace: SubmissionPace, count: usize) -> anyhow::Result<usize> {
     let batch_size = args.batch.get();
     let requested_senders = args.senders.map(|senders| senders.get());
     let senders = match pace {
-        Pace::Rate(rate) => requested_senders
+        SubmissionPace::Rate(rate) => requested_senders
             .unwrap_or(((rate / 2.0) as usize).clamp(10, 1_000))
             .min(count),
-        Pace::InFlight(in_flight) => in_flight,
+        SubmissionPace::InFlight(in_flight) => in_flight,
     };
     let senders = senders.next_multiple_of(batch_size);
     ensure!(
         senders <= MAX_SENDERS,
-        Usage(format!("{senders} senders: at most {MAX_SENDERS}"))
+        UsageError(format!("{senders} senders: at most {MAX_SENDERS}"))
     );
     Ok(senders)
 }
 
 /// The tasks that send and read.
 struct LoadGenerator {
-    load: Arc<Load>,
-    reads: Arc<Reads>,
+    load: Arc<RunningLoad>,
+    reads: Arc<BenchReadLoad>,
     /// Reads among all requests, 0 to 1.
     reads_share: f64,
-    pace: Pace,
+    pace: SubmissionPace,
     batch_size: usize,
-    count: usize,
+    transaction_count: usize,
     started_at: Instant,
     duration: Duration,
 }
@@ -439,11 +458,11 @@ impl LoadGenerator {
     async fn run(self, mut stop: StopSignal) -> Duration {
         let end = self.started_at + self.duration;
         match self.pace {
-            Pace::Rate(rate) => {
-                let schedule = |share: f64, batch_size| Schedule {
+            SubmissionPace::Rate(rate) => {
+                let schedule = |share: f64, batch_size| OpenLoopSchedule {
                     started_at: self.started_at,
                     requests_per_s: rate * share,
-                    batch_size,
+                    requests_per_batch: batch_size,
                 };
                 let read_count = (rate * self.reads_share * self.duration.as_secs_f64()) as usize;
                 let reading = Arc::clone(&self.reads).open_loop(
@@ -454,7 +473,7 @@ impl LoadGenerator {
                 );
                 let sending = Arc::clone(&self.load).open_loop(
                     schedule(1.0 - self.reads_share, self.batch_size),
-                    self.count,
+                    self.transaction_count,
                     stop.clone(),
                 );
                 let (max_lateness, ()) = tokio::join!(sending, reading);
@@ -466,7 +485,7 @@ impl LoadGenerator {
                 }
                 max_lateness
             }
-            Pace::InFlight(in_flight) => {
+            SubmissionPace::InFlight(in_flight) => {
                 let reads_per_transaction = self.reads_share / (1.0 - self.reads_share);
                 let mut groups = JoinSet::new();
                 for group in 0..in_flight.div_ceil(self.batch_size) {
@@ -482,13 +501,13 @@ impl LoadGenerator {
 }
 
 /// Returns one line about the progress of a run.
-fn progress_line(load: &Load, started_at: Instant) -> String {
+fn progress_line(load: &RunningLoad, started_at: Instant) -> String {
     let book = load.book();
     format!(
         "{:>4} s  offered {}  accepted {}  final {}",
         started_at.elapsed().as_secs(),
-        book.offered,
-        book.accepted,
-        book.finalised
+        book.offered_count,
+        book.accepted_count,
+        book.finalised_count
     )
 }

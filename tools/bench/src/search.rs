@@ -9,7 +9,7 @@ const LOWEST_RATE: f64 = 1.0;
 
 /// The outcome of a step at one rate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Outcome {
+pub(super) enum RateTrialOutcome {
     /// The rate was sustained.
     Sustained,
     /// The rate was nearly sustained. It is tried once more, in case the machine merely stalled.
@@ -20,21 +20,21 @@ pub(super) enum Outcome {
 
 /// The state of a search.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Search {
+pub(super) struct HighestRateSearch {
     candidate_rate: f64,
-    highest_sustained: Option<f64>,
-    lowest_too_high: Option<f64>,
+    highest_sustained_rate: Option<f64>,
+    lowest_failed_rate: Option<f64>,
     /// Whether the next rate was missed once.
     is_retry: bool,
 }
 
-impl Search {
+impl HighestRateSearch {
     /// Starts a search with this rate.
     pub(super) fn new(first: f64) -> Self {
         Self {
             candidate_rate: first.max(LOWEST_RATE),
-            highest_sustained: None,
-            lowest_too_high: None,
+            highest_sustained_rate: None,
+            lowest_failed_rate: None,
             is_retry: false,
         }
     }
@@ -42,11 +42,11 @@ impl Search {
     /// Returns the rate to try next, or `None` when the search is over.
     pub(super) fn next_rate(&self) -> Option<f64> {
         let is_too_low = self.candidate_rate < LOWEST_RATE;
-        let is_already_decided =
-            [self.highest_sustained, self.lowest_too_high].contains(&Some(self.candidate_rate));
+        let is_already_decided = [self.highest_sustained_rate, self.lowest_failed_rate]
+            .contains(&Some(self.candidate_rate));
         let is_precise_enough = self
-            .highest_sustained
-            .zip(self.lowest_too_high)
+            .highest_sustained_rate
+            .zip(self.lowest_failed_rate)
             .is_some_and(|(low, high)| high / low <= PRECISION);
 
         let is_over = is_too_low || is_already_decided || is_precise_enough;
@@ -55,23 +55,25 @@ impl Search {
 
     /// Returns the highest rate that was sustained.
     pub(super) fn highest(&self) -> Option<f64> {
-        self.highest_sustained
+        self.highest_sustained_rate
     }
 
     /// Records the outcome of a step at the rate of [`Self::next_rate`].
-    pub(super) fn record(&mut self, outcome: Outcome) {
+    pub(super) fn record(&mut self, outcome: RateTrialOutcome) {
         let rate = self.candidate_rate;
         match outcome {
-            Outcome::Sustained => self.highest_sustained = Some(rate),
-            Outcome::Missed if !self.is_retry => {
+            RateTrialOutcome::Sustained => self.highest_sustained_rate = Some(rate),
+            RateTrialOutcome::Missed if !self.is_retry => {
                 self.is_retry = true;
                 return;
             }
-            Outcome::Missed | Outcome::Overloaded => self.lowest_too_high = Some(rate),
+            RateTrialOutcome::Missed | RateTrialOutcome::Overloaded => {
+                self.lowest_failed_rate = Some(rate)
+            }
         }
 
         self.is_retry = false;
-        self.candidate_rate = match (self.highest_sustained, self.lowest_too_high) {
+        self.candidate_rate = match (self.highest_sustained_rate, self.lowest_failed_rate) {
             (Some(low), Some(high)) => (low * high).sqrt().round(),
             (Some(low), None) => low * 2.0,
             (None, _) => rate / 2.0,
@@ -84,7 +86,7 @@ impl Search {
             return 0;
         }
 
-        match (self.highest_sustained, self.lowest_too_high) {
+        match (self.highest_sustained_rate, self.lowest_failed_rate) {
             (Some(low), Some(high)) => bisections(high / low),
             // Assume one more doubling or halving, and then a bisection between those two rates.
             _ => 1 + bisections(2.0),
@@ -102,15 +104,15 @@ mod tests {
     use super::*;
 
     /// Searches a system that sustains `limit` and nearly sustains 5 % more.
-    fn find(first: f64, limit: f64) -> (Search, Vec<f64>) {
-        let (mut search, mut tried) = (Search::new(first), Vec::new());
+    fn find(first: f64, limit: f64) -> (HighestRateSearch, Vec<f64>) {
+        let (mut search, mut tried) = (HighestRateSearch::new(first), Vec::new());
         while let Some(rate) = search.next_rate() {
             assert!(search.steps_left() > 0 && tried.len() < 30, "{search:?}");
             tried.push(rate);
             search.record(match rate {
-                rate if rate <= limit => Outcome::Sustained,
-                rate if rate <= limit * 1.05 => Outcome::Missed,
-                _ => Outcome::Overloaded,
+                rate if rate <= limit => RateTrialOutcome::Sustained,
+                rate if rate <= limit * 1.05 => RateTrialOutcome::Missed,
+                _ => RateTrialOutcome::Overloaded,
             });
         }
         assert_eq!(search.steps_left(), 0);
@@ -130,14 +132,14 @@ mod tests {
 
     #[test]
     fn a_rate_that_was_nearly_sustained_is_tried_twice() {
-        let mut search = Search::new(100.0);
-        search.record(Outcome::Missed);
+        let mut search = HighestRateSearch::new(100.0);
+        search.record(RateTrialOutcome::Missed);
         assert_eq!(search.next_rate(), Some(100.0));
-        search.record(Outcome::Sustained);
+        search.record(RateTrialOutcome::Sustained);
         assert_eq!(search.highest(), Some(100.0));
         assert_eq!(search.next_rate(), Some(200.0));
-        search.record(Outcome::Missed);
-        search.record(Outcome::Missed);
+        search.record(RateTrialOutcome::Missed);
+        search.record(RateTrialOutcome::Missed);
         assert_eq!(search.next_rate(), Some(141.0));
     }
 

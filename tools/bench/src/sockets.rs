@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use axolotl_client::json_rpc::{Endpoint, RpcError};
+use axolotl_client::json_rpc::{JsonRpcEndpoint, RpcError};
 use axolotl_service::{basic_auth, bearer::BearerToken, url_secrets};
 use futures::{SinkExt, StreamExt};
 use parking_lot::Mutex;
@@ -27,7 +27,7 @@ pub(super) type Socket = WebSocketStream<MaybeTlsStream<TcpStream>>;
 ///
 /// # Errors
 /// When the node cannot be reached or refuses the connection.
-pub(super) async fn connect(node: &Endpoint) -> anyhow::Result<Socket> {
+pub(super) async fn connect(node: &JsonRpcEndpoint) -> anyhow::Result<Socket> {
     let (url, credentials) = basic_auth::split(&node.url);
     let mut request = url.replacen("http", "ws", 1).into_client_request()?;
     let authorization = credentials.or(node.token.as_ref().map(BearerToken::header));
@@ -53,14 +53,14 @@ pub(super) fn raise_open_file_limit() {
 /// so the pool grows to the number of concurrent requests.
 #[derive(Debug)]
 pub(super) struct SocketPool {
-    node: Endpoint,
+    node: JsonRpcEndpoint,
     timeout: Duration,
     idle_sockets: Mutex<Vec<Socket>>,
 }
 
 impl SocketPool {
     /// Returns the connections to a node; none is open yet.
-    pub(super) fn new(node: Endpoint, timeout: Duration) -> Self {
+    pub(super) fn new(node: JsonRpcEndpoint, timeout: Duration) -> Self {
         Self {
             node,
             timeout,

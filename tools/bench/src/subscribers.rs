@@ -18,9 +18,9 @@ use std::{
 use alloy_primitives::{B256, U64};
 use anyhow::{Context, ensure};
 use axolotl_client::{
-    json_rpc::{BlockSummary, Endpoint, JsonRpc, RpcError, refused, unexpected},
+    json_rpc::{BlockSummary, JsonRpcClient, JsonRpcEndpoint, RpcError, refused, unexpected},
     options::CALL_TIMEOUT,
-    output::Usage,
+    output::UsageError,
 };
 use axolotl_service::url_secrets;
 use futures::{SinkExt, StreamExt};
@@ -34,10 +34,10 @@ use tokio::{
 };
 use tokio_tungstenite::tungstenite::Message;
 
-use self::tally::{Notification, Tally};
+use self::tally::{Notification, SubscriberTally};
 use super::{
     book::FailureCounts,
-    latency::{Latencies, Percentiles},
+    latency::{Latencies, LatencyPercentilesMs},
     load::error_of,
     sockets::{Socket, connect, raise_open_file_limit},
 };
@@ -64,7 +64,7 @@ pub(super) struct BlockArrivals(Mutex<ArrivalTimes>);
 struct ArrivalTimes {
     /// The height of the load's first block. Earlier blocks are not measured, because a subscriber
     /// receives them when it connects.
-    first_height: Option<u64>,
+    first_measured_height: Option<u64>,
     first_seen_by_height: BTreeMap<u64, Instant>,
     frame_delays: Latencies,
 }
@@ -91,7 +91,7 @@ impl BlockArrivals {
     /// Measures delays from the block at this height on.
     pub(super) fn start_at(&self, first_height: u64) {
         let mut seen = self.0.lock();
-        seen.first_height = Some(first_height);
+        seen.first_measured_height = Some(first_height);
     }
 
     /// Records that a node shows the block at `height`.
@@ -104,7 +104,7 @@ impl BlockArrivals {
     fn record_frame(&self, height: u64) {
         let mut seen = self.0.lock();
         if seen
-            .first_height
+            .first_measured_height
             .is_some_and(|first_height| height >= first_height)
         {
             let now = Instant::now();
@@ -113,7 +113,7 @@ impl BlockArrivals {
         }
     }
 
-    fn percentiles(&self) -> Option<Percentiles> {
+    fn percentiles(&self) -> Option<LatencyPercentilesMs> {
         let seen = self.0.lock();
         seen.frame_delays.percentiles()
     }
@@ -134,7 +134,7 @@ pub struct SubscriberReport {
     pub cut: BTreeMap<String, usize>,
     /// From the moment any client of the bench first saw a block until a frame about that block
     /// arrived, milliseconds.
-    pub delay_ms: Option<Percentiles>,
+    pub delay_ms: Option<LatencyPercentilesMs>,
 }
 
 impl SubscriberReport {
@@ -156,7 +156,7 @@ impl SubscriberReport {
 /// Connected subscribers.
 pub(super) struct Subscribers {
     start_after_height: u64,
-    tasks: JoinSet<(Tally, Option<RpcError>)>,
+    tasks: JoinSet<(SubscriberTally, Option<RpcError>)>,
     /// The height at which the subscribers stop. Sending 0 stops them at once.
     end_height: watch::Sender<u64>,
 }
@@ -167,21 +167,21 @@ impl Subscribers {
     /// # Errors
     /// When a subscriber cannot connect or subscribe.
     pub(super) async fn connect(
-        nodes: &[Endpoint],
+        nodes: &[JsonRpcEndpoint],
         count: usize,
-        node: &JsonRpc,
+        node: &JsonRpcClient,
         arrivals: &Arc<BlockArrivals>,
     ) -> anyhow::Result<Self> {
         ensure!(
             count <= MAX_SUBSCRIBERS,
-            Usage(format!("--subscribers {count}: at most {MAX_SUBSCRIBERS}"))
+            UsageError(format!("--subscribers {count}: at most {MAX_SUBSCRIBERS}"))
         );
         raise_open_file_limit();
 
         let BlockSummary {
             number,
             hash,
-            parent,
+            parent_hash: parent,
             ..
         } = node.latest_block().await?;
         // Start after the parent, because other nodes may not have the newest block yet.
@@ -200,7 +200,7 @@ impl Subscribers {
             tasks.spawn(receive(
                 socket,
                 url,
-                Tally::after(after),
+                SubscriberTally::after(after),
                 Arc::clone(arrivals),
                 end.subscribe(),
             ));
@@ -218,7 +218,7 @@ impl Subscribers {
     /// When the node cannot be asked for its blocks.
     pub(super) async fn finish(
         mut self,
-        node: &JsonRpc,
+        node: &JsonRpcClient,
         arrivals: &BlockArrivals,
     ) -> anyhow::Result<SubscriberReport> {
         let end = node.block_number().await?;
@@ -245,7 +245,7 @@ impl Subscribers {
         // A subscriber of another node may already have received a block above `end`.
         let highest_head = subscribers
             .iter()
-            .map(|(tally, _)| tally.head)
+            .map(|(tally, _)| tally.last_head_height)
             .max()
             .unwrap_or(end)
             .max(end);
@@ -258,7 +258,7 @@ impl Subscribers {
             let end = match reason {
                 Some(reason) => {
                     cut.add(reason);
-                    tally.head
+                    tally.last_head_height
                 }
                 None => end,
             };
@@ -267,9 +267,15 @@ impl Subscribers {
 
         Ok(SubscriberReport {
             connections: subscribers.len(),
-            frames: subscribers.iter().map(|(tally, _)| tally.frames).sum(),
+            frames: subscribers
+                .iter()
+                .map(|(tally, _)| tally.notification_count)
+                .sum(),
             missing,
-            duplicates: subscribers.iter().map(|(tally, _)| tally.repeated).sum(),
+            duplicates: subscribers
+                .iter()
+                .map(|(tally, _)| tally.repeated_or_reordered_count)
+                .sum(),
             cut: cut.by_reason(),
             delay_ms: arrivals.percentiles(),
         })
@@ -278,7 +284,7 @@ impl Subscribers {
 
 /// Returns cumulative log counts for the blocks up to `end`: element `n` is the number of logs in
 /// the first `n` blocks above the height `after`.
-async fn count_logs(node: &JsonRpc, after: u64, end: u64) -> anyhow::Result<Vec<u64>> {
+async fn count_logs(node: &JsonRpcClient, after: u64, end: u64) -> anyhow::Result<Vec<u64>> {
     let reached = async {
         while node.block_number().await? < end {
             sleep(HEAD_POLL_INTERVAL).await;
@@ -286,7 +292,7 @@ async fn count_logs(node: &JsonRpc, after: u64, end: u64) -> anyhow::Result<Vec<
         Ok::<_, RpcError>(())
     };
     let reached = timeout(CATCH_UP_TIMEOUT, reached).await;
-    reached.with_context(|| format!("{} does not reach block {end}", node.name()))??;
+    reached.with_context(|| format!("{} does not reach block {end}", node.redacted_url()))??;
 
     let range =
         |height: u64| json!([{ "fromBlock": U64::from(height), "toBlock": U64::from(height) }]);
@@ -303,7 +309,7 @@ async fn count_logs(node: &JsonRpc, after: u64, end: u64) -> anyhow::Result<Vec<
 }
 
 /// Connects to a node, and subscribes to everything after a block.
-async fn open(node: Endpoint, after: B256) -> anyhow::Result<(Socket, String)> {
+async fn open(node: JsonRpcEndpoint, after: B256) -> anyhow::Result<(Socket, String)> {
     let opened = async {
         let mut socket = connect(&node).await?;
         let after = json!({ "blockHash": after });
@@ -337,17 +343,17 @@ async fn open(node: Endpoint, after: B256) -> anyhow::Result<(Socket, String)> {
 async fn receive(
     mut socket: Socket,
     url: String,
-    mut tally: Tally,
+    mut tally: SubscriberTally,
     arrivals: Arc<BlockArrivals>,
     mut end: watch::Receiver<u64>,
-) -> (Tally, Option<RpcError>) {
+) -> (SubscriberTally, Option<RpcError>) {
     let connection_error = |why: String| RpcError::Unreachable {
         url: url.clone(),
         why,
         is_silent: false,
     };
     loop {
-        let head = tally.head;
+        let head = tally.last_head_height;
         let next = tokio::select! {
             biased;
             _ = end.wait_for(|end| *end <= head) => return (tally, None),

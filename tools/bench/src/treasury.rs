@@ -6,8 +6,8 @@ use alloy_consensus::TxEip1559;
 use alloy_primitives::{Address, B256, Bytes, TxKind, U256};
 use anyhow::{Context, anyhow, bail, ensure};
 use axolotl_client::{
-    accounts::{Account, DEV_SECRETS, Fees, Signed, TRANSFER_GAS},
-    json_rpc::{JsonRpc, ReceiptSummary, RpcError},
+    accounts::{DEV_SECRETS, Eip1559Fees, SignedTransaction, SigningAccount, TRANSFER_GAS},
+    json_rpc::{JsonRpcClient, ReceiptSummary, RpcError},
 };
 use axolotl_service::user_file;
 use serde_json::json;
@@ -29,25 +29,25 @@ const MAX_TIP: u128 = 1_000_000_000;
 
 /// A transaction without sender, nonce and fees.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Action {
+pub(super) struct TreasuryTransactionIntent {
     /// The account that is paid or called, or the creation of a contract.
     pub(super) to: TxKind,
     /// The amount transferred, in wei.
-    pub(super) value: U256,
+    pub(super) value_wei: U256,
     /// Call data, or creation code.
     pub(super) input: Bytes,
     /// Gas limit.
-    pub(super) gas: u64,
+    pub(super) gas_limit: u64,
 }
 
-impl Action {
+impl TreasuryTransactionIntent {
     /// Returns a transfer of `value` wei.
     pub(super) fn transfer(to: Address, value: U256) -> Self {
         Self {
             to: TxKind::Call(to),
-            value,
+            value_wei: value,
             input: Bytes::new(),
-            gas: TRANSFER_GAS,
+            gas_limit: TRANSFER_GAS,
         }
     }
 
@@ -55,9 +55,9 @@ impl Action {
     pub(super) fn call(contract: Address, input: Bytes, gas: u64) -> Self {
         Self {
             to: TxKind::Call(contract),
-            value: U256::ZERO,
+            value_wei: U256::ZERO,
             input,
-            gas,
+            gas_limit: gas,
         }
     }
 
@@ -65,27 +65,33 @@ impl Action {
     pub(super) fn create(code: Bytes, gas: u64) -> Self {
         Self {
             to: TxKind::Create,
-            value: U256::ZERO,
+            value_wei: U256::ZERO,
             input: code,
-            gas,
+            gas_limit: gas,
         }
     }
 
     /// Returns the most that the transaction can cost, in wei.
-    pub(super) fn max_cost(&self, fees: Fees) -> U256 {
-        U256::from(self.gas) * U256::from(fees.max_fee) + self.value
+    pub(super) fn max_cost(&self, fees: Eip1559Fees) -> U256 {
+        U256::from(self.gas_limit) * U256::from(fees.max_fee_per_gas) + self.value_wei
     }
 
     /// Signs the action as a transaction from `account`.
-    pub(super) fn sign(self, account: &Account, chain_id: u64, nonce: u64, fees: Fees) -> Signed {
+    pub(super) fn sign(
+        self,
+        account: &SigningAccount,
+        chain_id: u64,
+        nonce: u64,
+        fees: Eip1559Fees,
+    ) -> SignedTransaction {
         account.sign(TxEip1559 {
             chain_id,
             nonce,
-            gas_limit: self.gas,
-            max_fee_per_gas: fees.max_fee,
-            max_priority_fee_per_gas: fees.tip,
+            gas_limit: self.gas_limit,
+            max_fee_per_gas: fees.max_fee_per_gas,
+            max_priority_fee_per_gas: fees.max_priority_fee_per_gas,
             to: self.to,
-            value: self.value,
+            value: self.value_wei,
             input: self.input,
             ..TxEip1559::default()
         })
@@ -93,28 +99,28 @@ impl Action {
 }
 
 struct Payer {
-    account: Account,
+    account: SigningAccount,
     nonce: u64,
     balance: U256,
 }
 
 /// The payers of a run, and what they have left.
 pub(super) struct Treasury {
-    node: JsonRpc,
+    node: JsonRpcClient,
     pub(super) chain_id: u64,
-    pub(super) fees: Fees,
+    pub(super) fees: Eip1559Fees,
     payers: Vec<Payer>,
 }
 
 /// Returns the development accounts, or the one whose key is in a file.
-fn accounts(key_file: Option<&Path>) -> anyhow::Result<Vec<Account>> {
+fn accounts(key_file: Option<&Path>) -> anyhow::Result<Vec<SigningAccount>> {
     let Some(path) = key_file else {
-        return Ok((0..DEV_SECRETS.len()).map(Account::dev).collect());
+        return Ok((0..DEV_SECRETS.len()).map(SigningAccount::dev).collect());
     };
     let text = user_file::read(path)
         .with_context(|| format!("cannot read --funder-key-file {}", path.display()))?;
     let secret: Option<B256> = text.trim().parse().ok();
-    let account = secret.and_then(|secret| Account::from_secret(&secret.0));
+    let account = secret.and_then(|secret| SigningAccount::from_secret(&secret.0));
     let account = account.ok_or_else(|| {
         anyhow!(
             "--funder-key-file {}: expected a secret key of 64 hexadecimal digits",
@@ -131,7 +137,7 @@ impl Treasury {
     /// # Errors
     /// When the file holds no key, or the node does not answer.
     pub(super) async fn open(
-        node: &JsonRpc,
+        node: &JsonRpcClient,
         chain_id: u64,
         key_file: Option<&Path>,
     ) -> anyhow::Result<Self> {
@@ -149,9 +155,9 @@ impl Treasury {
         Ok(Self {
             node: node.clone(),
             chain_id,
-            fees: Fees {
-                max_fee: base_fee * BASE_FEE_HEADROOM,
-                tip: base_fee.min(MAX_TIP),
+            fees: Eip1559Fees {
+                max_fee_per_gas: base_fee * BASE_FEE_HEADROOM,
+                max_priority_fee_per_gas: base_fee.min(MAX_TIP),
             },
             payers,
         })
@@ -162,7 +168,10 @@ impl Treasury {
     ///
     /// # Errors
     /// When no payer can afford an action, or an action is refused, fails or is not final in time.
-    pub(super) async fn send(&mut self, actions: Vec<Action>) -> anyhow::Result<Vec<Address>> {
+    pub(super) async fn send(
+        &mut self,
+        actions: Vec<TreasuryTransactionIntent>,
+    ) -> anyhow::Result<Vec<Address>> {
         let mut created = Vec::with_capacity(actions.len());
         let has_only_transfers = actions.iter().all(|action| action.input.is_empty());
         let per_payer = if has_only_transfers {
@@ -177,8 +186,9 @@ impl Treasury {
             let mut window = Vec::new();
             for payer in &mut self.payers {
                 for _ in 0..per_payer {
-                    let is_affordable =
-                        |action: &Action| action.max_cost(self.fees) <= payer.balance;
+                    let is_affordable = |action: &TreasuryTransactionIntent| {
+                        action.max_cost(self.fees) <= payer.balance
+                    };
                     let Some(action) = waiting.next_if(is_affordable) else {
                         break;
                     };
@@ -206,7 +216,10 @@ impl Treasury {
 }
 
 /// Sends a window of transactions in one batch, and waits until each has a successful receipt.
-async fn send_and_wait(node: &JsonRpc, window: &[(Address, Signed)]) -> anyhow::Result<()> {
+async fn send_and_wait(
+    node: &JsonRpcClient,
+    window: &[(Address, SignedTransaction)],
+) -> anyhow::Result<()> {
     let raw: Vec<_> = window
         .iter()
         .map(|(_, signed)| json!([signed.raw]))
@@ -224,7 +237,7 @@ async fn send_and_wait(node: &JsonRpc, window: &[(Address, Signed)]) -> anyhow::
     loop {
         let receipts = node.receipts(&hashes).await?;
         let has_failed =
-            |receipt: &Option<ReceiptSummary>| receipt.as_ref().is_some_and(|r| !r.success);
+            |receipt: &Option<ReceiptSummary>| receipt.as_ref().is_some_and(|r| !r.is_success);
         if let Some(index) = receipts.iter().position(has_failed) {
             bail!("transaction {} failed in its block", hashes[index]);
         }

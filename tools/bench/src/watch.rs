@@ -3,13 +3,13 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use alloy_primitives::B256;
-use axolotl_client::json_rpc::{JsonRpc, RpcError};
+use axolotl_client::json_rpc::{JsonRpcClient, RpcError};
 use axolotl_common::{Epoch, Hash, Height, head_mark::HeadMark, registry_api::NodeSelfStatus};
 use serde::Serialize;
 use serde_json::json;
 use tokio::{sync::watch, time::Instant};
 
-use super::{book::FailureCounts, load::Load, subscribers::BlockArrivals};
+use super::{book::FailureCounts, load::RunningLoad, subscribers::BlockArrivals};
 
 /// Receipts that are fetched and checked, at most.
 const MAX_RECEIPT_SAMPLES: usize = 200;
@@ -28,11 +28,11 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct BlockStats {
     /// Blocks seen.
-    pub(super) count: usize,
+    pub(super) block_count: usize,
     /// Most transactions of the run in one block.
     pub(super) max_run_transactions_per_block: usize,
     /// Transactions in these blocks, from any sender.
-    transactions: usize,
+    total_transactions: usize,
     /// Gas used by these blocks.
     total_gas_used: u64,
 }
@@ -40,13 +40,13 @@ pub(super) struct BlockStats {
 impl BlockStats {
     /// Returns the mean gas of a transaction.
     pub(super) fn gas_per_transaction(&self) -> f64 {
-        self.total_gas_used as f64 / self.transactions.max(1) as f64
+        self.total_gas_used as f64 / self.total_transactions.max(1) as f64
     }
 }
 
 /// Returns the genesis hash and epoch that a [`HeadMark`] needs to make a node wait for a block.
 /// Returns zeros if the node is not an Axolotl node; no node waits for such a mark.
-async fn genesis_and_epoch(node: &JsonRpc) -> (Hash, Epoch) {
+async fn genesis_and_epoch(node: &JsonRpcClient) -> (Hash, Epoch) {
     node.get::<NodeSelfStatus>("axolotl_status", json!([]))
         .await
         .ok()
@@ -56,8 +56,8 @@ async fn genesis_and_epoch(node: &JsonRpc) -> (Hash, Epoch) {
 
 /// Records every block from `next_height` on, until `stop` is set.
 pub(super) async fn follow(
-    node: JsonRpc,
-    load: Arc<Load>,
+    node: JsonRpcClient,
+    load: Arc<RunningLoad>,
     arrivals: Arc<BlockArrivals>,
     mut next_height: u64,
     poll_interval: Duration,
@@ -96,14 +96,14 @@ pub(super) async fn follow(
         for block in found {
             arrivals.record_block(next_height);
             let indices: Vec<usize> = block
-                .transactions
+                .transaction_hashes
                 .iter()
                 .filter_map(|hash| load.plan.index_by_hash.get(hash).copied())
                 .collect();
             load.include(&indices);
 
-            blocks.count += 1;
-            blocks.transactions += block.transactions.len();
+            blocks.block_count += 1;
+            blocks.total_transactions += block.transaction_hashes.len();
             blocks.total_gas_used = blocks.total_gas_used.saturating_add(block.gas_used);
             blocks.max_run_transactions_per_block =
                 blocks.max_run_transactions_per_block.max(indices.len());
@@ -119,35 +119,38 @@ pub(super) async fn follow(
 
 /// Results of the receipts that were checked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct ReceiptCheck {
+pub(super) struct ReceiptCheckCounts {
     /// Receipts that were checked.
     pub(super) checked: usize,
     /// Receipts that were missing, or of a transaction that failed.
-    pub(super) bad: usize,
+    pub(super) missing_or_failed: usize,
 }
 
 /// Fetches an even sample of the final transactions' receipts, in turn from each node.
-pub(super) async fn check_receipts(nodes: &[JsonRpc], load: &Load) -> ReceiptCheck {
+pub(super) async fn check_receipts(
+    nodes: &[JsonRpcClient],
+    load: &RunningLoad,
+) -> ReceiptCheckCounts {
     let final_indices = load.book().final_indices();
     let step = final_indices.len().div_ceil(MAX_RECEIPT_SAMPLES).max(1);
     let hash = |index: &usize| load.plan.transactions[*index].hash;
     let sample: Vec<B256> = final_indices.iter().step_by(step).map(hash).collect();
 
-    let mut receipts = ReceiptCheck::default();
+    let mut receipts = ReceiptCheckCounts::default();
     for (hashes, node) in sample.chunks(CALLS_PER_REQUEST).zip(nodes.iter().cycle()) {
         receipts.checked += hashes.len();
-        receipts.bad += bad_receipts(node, hashes).await;
+        receipts.missing_or_failed += bad_receipts(node, hashes).await;
     }
     receipts
 }
 
 /// Returns how many of these receipts a node lacks or reports as failed. Retries for a while,
 /// because this node may be a few blocks behind the node that the bench followed.
-async fn bad_receipts(node: &JsonRpc, hashes: &[B256]) -> usize {
+async fn bad_receipts(node: &JsonRpcClient, hashes: &[B256]) -> usize {
     let deadline = Instant::now() + MAX_NODE_LAG;
     loop {
         let found = node.receipts(hashes).await.unwrap_or_default();
-        let bad = hashes.len() - found.iter().flatten().filter(|r| r.success).count();
+        let bad = hashes.len() - found.iter().flatten().filter(|r| r.is_success).count();
         if bad == 0 || Instant::now() >= deadline {
             return bad;
         }
@@ -157,7 +160,7 @@ async fn bad_receipts(node: &JsonRpc, hashes: &[B256]) -> usize {
 
 /// What became of the accepted transactions that were not final when the run ended.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Unfinished {
+pub struct UnfinishedTransactions {
     /// Transactions that are still in their node's pool.
     pub pending: usize,
     /// Transactions that their node dropped, by the reason that it gives when they are resent. The
@@ -167,7 +170,7 @@ pub struct Unfinished {
     pub unknown: usize,
 }
 
-impl Unfinished {
+impl UnfinishedTransactions {
     /// Returns the number of transactions.
     pub fn count(&self) -> usize {
         self.pending + self.dropped.values().sum::<usize>() + self.unknown
@@ -176,8 +179,8 @@ impl Unfinished {
 
 /// Asks the nodes what became of accepted transactions that were not seen in a block. Transactions
 /// that turn out to be in a block are recorded as final.
-pub(super) async fn trace(nodes: &[JsonRpc], load: &Load) -> Unfinished {
-    let mut unfinished = Unfinished::default();
+pub(super) async fn trace(nodes: &[JsonRpcClient], load: &RunningLoad) -> UnfinishedTransactions {
+    let mut unfinished = UnfinishedTransactions::default();
     let mut dropped = FailureCounts::default();
     let mut accepted_again = 0;
 

@@ -5,7 +5,7 @@ use axolotl_common::crypto::random_bytes;
 use clap::ValueEnum;
 use serde::Serialize;
 
-use super::{contracts, fill, treasury::Action};
+use super::{contracts, fill, treasury::TreasuryTransactionIntent};
 
 /// What the transactions of a run do.
 #[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -78,12 +78,12 @@ fn holder(number: usize) -> Address {
 }
 
 /// Returns the calls that give tokens to each of these accounts.
-fn mint(token: Address, holders: &[Address], spender: Address) -> Vec<Action> {
+fn mint(token: Address, holders: &[Address], spender: Address) -> Vec<TreasuryTransactionIntent> {
     holders
         .chunks(HOLDERS_PER_MINT)
         .map(|holders| {
             let input = contracts::mint(holders, U256::from(MINTED_TOKENS), spender);
-            Action::call(token, input, MINT_GAS * (1 + holders.len() as u64))
+            TreasuryTransactionIntent::call(token, input, MINT_GAS * (1 + holders.len() as u64))
         })
         .collect()
 }
@@ -97,9 +97,9 @@ impl DeployedWorkload {
     pub(super) async fn deploy(
         workload: Workload,
         holders: usize,
-        mut send: impl AsyncFnMut(Vec<Action>) -> anyhow::Result<Vec<Address>>,
+        mut send: impl AsyncFnMut(Vec<TreasuryTransactionIntent>) -> anyhow::Result<Vec<Address>>,
     ) -> anyhow::Result<Self> {
-        let create_token = || Action::create(contracts::token(), CREATE_GAS);
+        let create_token = || TreasuryTransactionIntent::create(contracts::token(), CREATE_GAS);
         Ok(match workload {
             Workload::Transfer => Self::Transfer,
             Workload::TransferRandom => Self::TransferRandom {
@@ -119,7 +119,7 @@ impl DeployedWorkload {
                 Self::Erc20 { token, holders }
             }
             Workload::Swap => {
-                let create = |code| Action::create(code, 2 * CREATE_GAS);
+                let create = |code| TreasuryTransactionIntent::create(code, 2 * CREATE_GAS);
                 let tokens = vec![create_token(), create_token(), create_token()];
                 let tokens = send(tokens).await?;
 
@@ -140,8 +140,9 @@ impl DeployedWorkload {
                 ];
                 let reserves = reserves.map(|(token, pools)| mint(token, pools, Address::ZERO));
                 send(reserves.concat()).await?;
-                let sync =
-                    |pool: &Address| Action::call(*pool, contracts::call("sync()", []), SWAP_GAS);
+                let sync = |pool: &Address| {
+                    TreasuryTransactionIntent::call(*pool, contracts::call("sync()", []), SWAP_GAS)
+                };
                 send(pools.iter().map(sync).collect()).await?;
 
                 Self::Swap {
@@ -153,7 +154,10 @@ impl DeployedWorkload {
     }
 
     /// Returns the actions that give a run's senders the tokens that they will pay with.
-    pub(super) fn sender_setup_actions(&self, senders: &[Address]) -> Vec<Action> {
+    pub(super) fn sender_setup_actions(
+        &self,
+        senders: &[Address],
+    ) -> Vec<TreasuryTransactionIntent> {
         let (token, spender) = match self {
             Self::Transfer | Self::TransferRandom { .. } | Self::Create { .. } => {
                 return Vec::new();
@@ -165,29 +169,29 @@ impl DeployedWorkload {
     }
 
     /// Returns what transaction `index` of a run does; the senders take turns.
-    pub(super) fn action(&self, senders: &[Address], index: usize) -> Action {
+    pub(super) fn action(&self, senders: &[Address], index: usize) -> TreasuryTransactionIntent {
         match self {
             Self::Transfer => {
                 let next = senders[(index + 1) % senders.len()];
-                Action::transfer(next, U256::ONE)
+                TreasuryTransactionIntent::transfer(next, U256::ONE)
             }
             Self::TransferRandom { recipients } => {
                 let number = usize::from_le_bytes(random_bytes()) % recipients;
-                Action::transfer(fill::account(number), U256::ONE)
+                TreasuryTransactionIntent::transfer(fill::account(number), U256::ONE)
             }
             Self::Erc20 { token, holders } => {
                 let to = holder(index % holders).into_word();
                 let input = contracts::call("transfer(address,uint256)", [to, U256::ONE.into()]);
-                Action::call(*token, input, ERC20_GAS)
+                TreasuryTransactionIntent::call(*token, input, ERC20_GAS)
             }
             Self::Swap { router, .. } => {
                 let amount_in = U256::from(TOKENS_PER_SWAP);
                 let min_amount_out = U256::ONE;
                 let arguments = [amount_in.into(), min_amount_out.into()];
                 let input = contracts::call("swap(uint256,uint256)", arguments);
-                Action::call(*router, input, SWAP_GAS)
+                TreasuryTransactionIntent::call(*router, input, SWAP_GAS)
             }
-            Self::Create { code } => Action::create(code.clone(), CREATE_GAS),
+            Self::Create { code } => TreasuryTransactionIntent::create(code.clone(), CREATE_GAS),
         }
     }
 }

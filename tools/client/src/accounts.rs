@@ -29,27 +29,27 @@ pub const TRANSFER_GAS: u64 = 21_000;
 
 /// An account whose key this program holds.
 #[derive(Clone, Debug)]
-pub struct Account(PrivateKeySigner);
+pub struct SigningAccount(PrivateKeySigner);
 
 /// The EIP-1559 fee limits of a transaction, in wei per gas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Fees {
+pub struct Eip1559Fees {
     /// The highest total of base fee and tip (`maxFeePerGas`).
-    pub max_fee: u128,
-    /// The highest payment to the block's builder (`maxPriorityFeePerGas`), part of `max_fee`.
-    pub tip: u128,
+    pub max_fee_per_gas: u128,
+    /// The highest payment to the block's builder (`maxPriorityFeePerGas`), part of `max_fee_per_gas`.
+    pub max_priority_fee_per_gas: u128,
 }
 
 /// A signed transaction, ready to be sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Signed {
+pub struct SignedTransaction {
     /// Hash of the transaction.
     pub hash: B256,
     /// EIP-2718 bytes of the transaction.
     pub raw: Bytes,
 }
 
-impl Account {
+impl SigningAccount {
     /// Returns the account of a secret key, or `None` if the bytes are not a valid secp256k1 key.
     pub fn from_secret(secret: &[u8; 32]) -> Option<Self> {
         PrivateKeySigner::from_bytes(&B256::from(*secret))
@@ -92,14 +92,14 @@ impl Account {
         nonce: u64,
         to: Address,
         value: U256,
-        fees: Fees,
-    ) -> Signed {
+        fees: Eip1559Fees,
+    ) -> SignedTransaction {
         let transaction = TxEip1559 {
             chain_id,
             nonce,
             gas_limit: TRANSFER_GAS,
-            max_fee_per_gas: fees.max_fee,
-            max_priority_fee_per_gas: fees.tip,
+            max_fee_per_gas: fees.max_fee_per_gas,
+            max_priority_fee_per_gas: fees.max_priority_fee_per_gas,
             to: TxKind::Call(to),
             value,
             ..TxEip1559::default()
@@ -108,7 +108,7 @@ impl Account {
     }
 
     /// Signs a transaction of any type.
-    pub fn sign<T>(&self, transaction: T) -> Signed
+    pub fn sign<T>(&self, transaction: T) -> SignedTransaction
     where
         T: SignableTransaction<Signature>,
         TxEnvelope: From<alloy_consensus::Signed<T>>,
@@ -119,14 +119,14 @@ impl Account {
             .expect("signing with a key in memory does not fail");
 
         let envelope = TxEnvelope::from(transaction.into_signed(signature));
-        Signed {
+        SignedTransaction {
             hash: *envelope.tx_hash(),
             raw: envelope.encoded_2718().into(),
         }
     }
 }
 
-impl From<PrivateKeySigner> for Account {
+impl From<PrivateKeySigner> for SigningAccount {
     fn from(signer: PrivateKeySigner) -> Self {
         Self(signer)
     }
@@ -143,18 +143,18 @@ mod tests {
     #[test]
     fn the_development_keys_are_those_of_the_genesis() {
         for (index, address) in DEV_ACCOUNTS.iter().enumerate() {
-            assert_eq!(Account::dev(index).address().to_string(), *address);
+            assert_eq!(SigningAccount::dev(index).address().to_string(), *address);
         }
     }
 
     #[test]
     fn a_transfer_decodes_to_its_signer_and_hash() {
-        let account = Account::dev(0);
-        let fees = Fees {
-            max_fee: 20,
-            tip: 1,
+        let account = SigningAccount::dev(0);
+        let fees = Eip1559Fees {
+            max_fee_per_gas: 20,
+            max_priority_fee_per_gas: 1,
         };
-        let to = Account::dev(1).address();
+        let to = SigningAccount::dev(1).address();
         let signed = account.transfer(7777, 3, to, U256::from(5), fees);
         assert_eq!(signed.hash, keccak256(&signed.raw));
         let envelope = TxEnvelope::decode_2718_exact(&signed.raw).unwrap();

@@ -6,24 +6,24 @@ use axolotl_common::error_chain;
 use axolotl_service::{
     basic_auth,
     bearer::BearerToken,
-    http_client::{Trust, trusting},
+    http_client::{TlsTrust, trusting},
 };
 use reqwest::{
     Client, Response, StatusCode,
     header::{AUTHORIZATION, HeaderMap, HeaderValue},
 };
 
-use crate::{json_rpc::JsonRpc, options::not_an_address};
+use crate::{json_rpc::JsonRpcClient, options::not_an_address};
 
 /// Returns an HTTP client that trusts the system's CAs and ignores the environment's proxy.
 pub fn http_client(timeout: Duration) -> reqwest::Result<Client> {
-    client_of(Trust::System, None, timeout)
+    client_with_token(TlsTrust::System, None, timeout)
 }
 
 /// Returns a client like [`http_client`] that verifies servers according to `trust`, and sends
 /// `token` with each request.
-pub fn client_of(
-    trust: Trust,
+pub fn client_with_token(
+    trust: TlsTrust,
     token: Option<&BearerToken>,
     timeout: Duration,
 ) -> reqwest::Result<Client> {
@@ -39,19 +39,19 @@ pub fn client_of(
 /// When the URL is invalid, or the HTTP client cannot be set up.
 pub fn rpc_client(
     url: &str,
-    trust: Trust,
+    trust: TlsTrust,
     token: Option<&BearerToken>,
     timeout: Duration,
-) -> anyhow::Result<JsonRpc> {
+) -> anyhow::Result<JsonRpcClient> {
     let (url, credentials) = basic_auth::split(url);
     let authorization = credentials.or(token.map(BearerToken::header));
 
     let http = build_client(trust, authorization, timeout)?;
-    JsonRpc::over(http, &url).map_err(|_| not_an_address("--rpc", &url).into())
+    JsonRpcClient::with_http_client(http, &url).map_err(|_| not_an_address("--rpc", &url).into())
 }
 
 fn build_client(
-    trust: Trust,
+    trust: TlsTrust,
     authorization: Option<HeaderValue>,
     timeout: Duration,
 ) -> reqwest::Result<Client> {
@@ -65,7 +65,7 @@ fn build_client(
 
 /// Sends a GET request to a server on this machine, over HTTP first and then over HTTPS if the
 /// server requires TLS. Returns the last URL that was tried, with the outcome.
-pub async fn ask_here(
+pub async fn get_local(
     http: &Client,
     address: SocketAddr,
     path: &str,
@@ -87,6 +87,6 @@ pub async fn ask_here(
 }
 
 /// Formats a failed call in one line: reqwest's own text names only the outermost cause.
-pub fn cause(error: &reqwest::Error) -> String {
+pub fn describe_error(error: &reqwest::Error) -> String {
     axolotl_service::http_client::diagnose(error).unwrap_or_else(|| error_chain(error))
 }

@@ -20,8 +20,8 @@ use axolotl_common::{
 };
 use axolotl_service::{
     bearer::BearerToken,
-    http_client::{ServerFault, Trust},
-    url_secrets::{self, Secrets},
+    http_client::{ServerTlsFault, TlsTrust},
+    url_secrets::{self, UrlSecrets},
 };
 use reqwest::header::HeaderValue;
 use serde::{Deserialize, de::DeserializeOwned};
@@ -29,28 +29,28 @@ use serde_json::{Value, json, value::RawValue};
 
 /// The JSON-RPC endpoint of a node or gateway.
 #[derive(Clone, Debug)]
-pub struct Endpoint {
+pub struct JsonRpcEndpoint {
     /// The URL to which requests are sent.
     pub url: String,
     /// The bearer token, if the endpoint requires one.
     pub token: Option<BearerToken>,
 }
 
-impl Endpoint {
+impl JsonRpcEndpoint {
     /// Returns an HTTP client that sends the token with each request, and so must be used for this
     /// endpoint only.
     pub fn http_client(&self, timeout: Duration) -> reqwest::Result<reqwest::Client> {
-        crate::http::client_of(Trust::System, self.token.as_ref(), timeout)
+        crate::http::client_with_token(TlsTrust::System, self.token.as_ref(), timeout)
     }
 }
 
 /// A client of one node. Cloning shares its connections.
 #[derive(Clone, Debug)]
-pub struct JsonRpc {
+pub struct JsonRpcClient {
     client: RpcClient,
     url: String,
     /// The secret parts of the URL, which are removed from responses that errors quote.
-    url_secrets: Secrets,
+    url_secrets: UrlSecrets,
 }
 
 /// Why a call gave no result.
@@ -96,11 +96,11 @@ pub struct BlockSummary {
     /// Hash of the block.
     pub hash: B256,
     /// Hash of the parent block.
-    pub parent: B256,
+    pub parent_hash: B256,
     /// Seconds since 1970.
     pub timestamp: u64,
     /// Base fee, in wei per gas.
-    pub base_fee: u128,
+    pub base_fee_per_gas: u128,
     /// Gas that the block's transactions used.
     pub gas_used: u64,
     /// The header's `extraData`; see [`builder_of`].
@@ -108,14 +108,14 @@ pub struct BlockSummary {
     /// State root after the block.
     pub state_root: B256,
     /// Hashes of the block's transactions.
-    pub transactions: Vec<B256>,
+    pub transaction_hashes: Vec<B256>,
 }
 
 /// The parts of a receipt that the commands and tests use.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReceiptSummary {
     /// Whether execution succeeded.
-    pub success: bool,
+    pub is_success: bool,
     /// Height of the block.
     pub block_number: u64,
     /// Hash of the block.
@@ -130,32 +130,32 @@ const MAX_RESPONSE_BYTES: usize = 256 << 20;
 /// How much of an unexpected response an error quotes.
 const MAX_QUOTED_CHARS: usize = 200;
 
-impl JsonRpc {
+impl JsonRpcClient {
     /// Returns a client of the node at `url`; no call takes longer than `timeout`.
     ///
     /// # Errors
     /// When the URL is invalid, or the HTTP client cannot be set up.
     pub fn new(url: &str, timeout: Duration) -> anyhow::Result<Self> {
-        Self::over(crate::http::http_client(timeout)?, url)
+        Self::with_http_client(crate::http::http_client(timeout)?, url)
     }
 
     /// Returns a client like [`Self::new`], for an endpoint that may require a token.
     ///
     /// # Errors
     /// As [`Self::new`].
-    pub fn at(endpoint: &Endpoint, timeout: Duration) -> anyhow::Result<Self> {
-        Self::over(endpoint.http_client(timeout)?, &endpoint.url)
+    pub fn for_endpoint(endpoint: &JsonRpcEndpoint, timeout: Duration) -> anyhow::Result<Self> {
+        Self::with_http_client(endpoint.http_client(timeout)?, &endpoint.url)
     }
 
     /// Returns a client of the node at `url` that sends its requests through `http`.
-    pub fn over(http: reqwest::Client, url: &str) -> anyhow::Result<Self> {
+    pub fn with_http_client(http: reqwest::Client, url: &str) -> anyhow::Result<Self> {
         let parsed_url = url.parse().with_context(|| {
             format!(
                 "{}: not a URL; expected http://host:port",
                 url_secrets::shown(url)
             )
         })?;
-        let secrets = Secrets::of(&parsed_url);
+        let secrets = UrlSecrets::of(&parsed_url);
 
         let settings = HttpTransportSettings::new().with_max_response_size(MAX_RESPONSE_BYTES);
         let transport = Http::with_client(http, parsed_url).with_settings(settings);
@@ -169,13 +169,13 @@ impl JsonRpc {
     }
 
     /// Returns the node's URL without a trailing slash. The path may contain a secret API key, so
-    /// use [`Self::name`] in messages.
+    /// use [`Self::redacted_url`] in messages.
     pub fn url(&self) -> &str {
         &self.url
     }
 
     /// Returns the node's URL without its secrets, for use in messages.
-    pub fn name(&self) -> String {
+    pub fn redacted_url(&self) -> String {
         url_secrets::shown(&self.url)
     }
 
@@ -191,13 +191,14 @@ impl JsonRpc {
             AlloyError::Transport(TransportErrorKind::Custom(cause)) => {
                 match cause.downcast_ref::<reqwest::Error>() {
                     Some(http_error)
-                        if ServerFault::behind(http_error) == Some(ServerFault::OtherCa) =>
+                        if ServerTlsFault::from_error_chain(http_error)
+                            == Some(ServerTlsFault::OtherCa) =>
                     {
                         let why = "its certificate comes from a CA that is not trusted here; for a private CA, set SSL_CERT_FILE";
                         (why.to_owned(), false)
                     }
                     Some(http_error) => (
-                        crate::http::cause(http_error),
+                        crate::http::describe_error(http_error),
                         http_error.is_connect() || http_error.is_timeout(),
                     ),
                     None => (cause.to_string(), false),
@@ -211,7 +212,7 @@ impl JsonRpc {
         };
 
         RpcError::Unreachable {
-            url: self.name(),
+            url: self.redacted_url(),
             why,
             is_silent,
         }
@@ -350,7 +351,7 @@ impl JsonRpc {
         match self.get::<U128>("eth_baseFee", json!([])).await {
             Ok(fee) => Ok(fee.to()),
             // Other Ethereum clients lack `eth_baseFee`, and an allow list of methods may omit it.
-            Err(RpcError::Refused { .. }) => Ok(self.latest_block().await?.base_fee),
+            Err(RpcError::Refused { .. }) => Ok(self.latest_block().await?.base_fee_per_gas),
             Err(error) => Err(error),
         }
     }
@@ -540,13 +541,13 @@ impl From<Block> for BlockSummary {
         Self {
             number: header.number,
             hash: header.hash,
-            parent: header.parent_hash,
+            parent_hash: header.parent_hash,
             timestamp: header.timestamp,
-            base_fee: header.base_fee_per_gas.unwrap_or_default().into(),
+            base_fee_per_gas: header.base_fee_per_gas.unwrap_or_default().into(),
             gas_used: header.gas_used,
             extra_data: header.extra_data.clone(),
             state_root: header.state_root,
-            transactions: block.transactions.hashes().collect(),
+            transaction_hashes: block.transactions.hashes().collect(),
         }
     }
 }
@@ -554,7 +555,7 @@ impl From<Block> for BlockSummary {
 impl From<TransactionReceipt> for ReceiptSummary {
     fn from(receipt: TransactionReceipt) -> Self {
         Self {
-            success: receipt.status(),
+            is_success: receipt.status(),
             // Only the receipt of a pending block would lack the block's number and hash, and no
             // node returns such a receipt.
             block_number: receipt.block_number.unwrap_or_default(),

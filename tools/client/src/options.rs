@@ -12,8 +12,8 @@ use alloy_primitives::Address;
 use anyhow::Context;
 use axolotl_common::tokens::ca_hash_in;
 use axolotl_service::{
-    bearer::{BearerToken, NoToken},
-    http_client::{Trust, is_loopback},
+    bearer::{BearerToken, InvalidBearerToken},
+    http_client::{TlsTrust, is_loopback},
     http_url,
     pem::skipped_certificates,
     registry_urls::{InvalidUrl, RegistryUrls},
@@ -25,7 +25,7 @@ use clap::Args;
 
 use super::{
     json_rpc::RpcError,
-    output::{self, Usage},
+    output::{self, UsageError},
     registry::{DEFAULT_REGISTRY_URL, RegistryClient},
     wallet::{Wallet, read_address},
 };
@@ -97,17 +97,17 @@ impl RpcTokenArgs {
 
 /// The token that a client sends to a registry: the first one in a file of admin or read tokens.
 #[derive(Clone, Debug)]
-pub struct ClientToken {
+pub struct RegistryClientToken {
     file: Option<PathBuf>,
     /// The token at the start of the command, which is used if the file cannot be read again.
     initial_token: BearerToken,
 }
 
-impl FromStr for ClientToken {
-    type Err = NoToken;
+impl FromStr for RegistryClientToken {
+    type Err = InvalidBearerToken;
 
     /// Returns a token that never changes.
-    fn from_str(secret: &str) -> Result<Self, NoToken> {
+    fn from_str(secret: &str) -> Result<Self, InvalidBearerToken> {
         Ok(Self {
             file: None,
             initial_token: secret.parse()?,
@@ -115,7 +115,7 @@ impl FromStr for ClientToken {
     }
 }
 
-impl ClientToken {
+impl RegistryClientToken {
     /// Returns the token to send with the next request.
     ///
     /// A regular file is read again each time, so that a long-running command keeps working after
@@ -133,10 +133,10 @@ impl ClientToken {
 ///
 /// # Errors
 /// When the file cannot be read or holds no token.
-pub fn read_token(flag: &str, file: &Path) -> anyhow::Result<ClientToken> {
+pub fn read_token(flag: &str, file: &Path) -> anyhow::Result<RegistryClientToken> {
     let initial_token =
         read_plain_token(file).with_context(|| format!("{flag} {}", file.display()))?;
-    Ok(ClientToken {
+    Ok(RegistryClientToken {
         file: Some(file.to_owned()),
         initial_token,
     })
@@ -146,7 +146,7 @@ pub fn read_token(flag: &str, file: &Path) -> anyhow::Result<ClientToken> {
 ///
 /// # Errors
 /// When the text is not a duration. The message describes the expected form.
-pub fn time(text: &str) -> Result<Duration, &'static str> {
+pub fn parse_duration(text: &str) -> Result<Duration, &'static str> {
     user_file::value::duration(text)
         .map_err(|_| "expected a time with its unit, such as 5s or 250ms")
 }
@@ -155,13 +155,13 @@ pub fn time(text: &str) -> Result<Duration, &'static str> {
 ///
 /// # Errors
 /// When the text is not a positive integer. The message describes the expected form.
-pub fn count(text: &str) -> Result<NonZeroUsize, &'static str> {
+pub fn parse_positive(text: &str) -> Result<NonZeroUsize, &'static str> {
     text.parse().map_err(|_| "expected a whole number from 1")
 }
 
 /// Returns the address at which to reach a server that listens on `listen_address`. The unspecified
 /// address (`0.0.0.0` or `::`) becomes the loopback address.
-pub fn asked_at(listen_address: IpAddr) -> IpAddr {
+pub fn connect_address(listen_address: IpAddr) -> IpAddr {
     match listen_address {
         IpAddr::V4(any) if any.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
         IpAddr::V6(any) if any.is_unspecified() => Ipv6Addr::LOCALHOST.into(),
@@ -230,7 +230,11 @@ impl RegistryArgs {
     ///
     /// # Errors
     /// When an entry is not a URL, or a file cannot be used.
-    pub fn client(&self, urls: &str, token: Option<ClientToken>) -> anyhow::Result<RegistryClient> {
+    pub fn client(
+        &self,
+        urls: &str,
+        token: Option<RegistryClientToken>,
+    ) -> anyhow::Result<RegistryClient> {
         let urls: RegistryUrls = urls
             .parse()
             .map_err(|InvalidUrl(url)| not_an_address("--registry", &url))?;
@@ -245,7 +249,7 @@ impl RegistryArgs {
             .filter(|file| has_tls && !file.as_os_str().is_empty());
         let trust = match ca_file {
             Some(file) => read_ca_file(file)?,
-            None => Trust::System,
+            None => TlsTrust::System,
         };
 
         let token = match (token, &self.read_token_file) {
@@ -284,19 +288,21 @@ pub struct WalletArgs {
 
 impl WalletArgs {
     /// Parses `account` as an address, or else looks it up as a name in the wallet.
-    pub fn address(&self, account: &str) -> Result<Address, Usage> {
+    pub fn address(&self, account: &str) -> Result<Address, UsageError> {
         match read_address(account) {
-            Err(Usage(fault)) if !account.starts_with("0x") => Wallet::new(self.wallet.as_deref())
-                .and_then(|wallet| wallet.resolve(account))
-                .map_err(|error| Usage(format!("{fault}; {error:#}"))),
+            Err(UsageError(fault)) if !account.starts_with("0x") => {
+                Wallet::new(self.wallet.as_deref())
+                    .and_then(|wallet| wallet.resolve(account))
+                    .map_err(|error| UsageError(format!("{fault}; {error:#}")))
+            }
             parse_result => parse_result,
         }
     }
 }
 
 /// Reads the file of `--ca`, and warns of the certificates in it that cannot be used.
-pub fn read_ca_file(file: &Path) -> anyhow::Result<Trust> {
-    let trust = Trust::from_file(file, ca_hash_in).context("--ca")?;
+pub fn read_ca_file(file: &Path) -> anyhow::Result<TlsTrust> {
+    let trust = TlsTrust::from_file(file, ca_hash_in).context("--ca")?;
     for skipped in skipped_certificates(file) {
         output::note(&format!("warning: --ca cannot be used in full: {skipped}"));
     }
@@ -306,8 +312,8 @@ pub fn read_ca_file(file: &Path) -> anyhow::Result<Trust> {
 /// Checks that `url` is an HTTP or HTTPS URL with a host.
 ///
 /// # Errors
-/// A [`Usage`] error that names the option.
-pub fn check_url(option: &str, url: &str) -> Result<(), Usage> {
+/// A [`UsageError`] error that names the option.
+pub fn check_url(option: &str, url: &str) -> Result<(), UsageError> {
     let schemes = ["http://", "https://"];
     let has_scheme_and_no_extra_slash = schemes
         .iter()
@@ -321,7 +327,7 @@ pub fn check_url(option: &str, url: &str) -> Result<(), Usage> {
 }
 
 /// Returns the usage error for an invalid `url` in `option`, without the secrets of the URL.
-pub(crate) fn not_an_address(option: &str, url: &str) -> Usage {
+pub(crate) fn not_an_address(option: &str, url: &str) -> UsageError {
     let example = match option {
         "--registry" => DEFAULT_REGISTRY_URL,
         _ => DEFAULT_RPC_URL,
@@ -334,7 +340,7 @@ pub(crate) fn not_an_address(option: &str, url: &str) -> Usage {
     };
 
     let url = url_secrets::shown(url);
-    Usage(format!(
+    UsageError(format!(
         "{option} {url:?}: expected an address such as {example}{hint}"
     ))
 }
@@ -377,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_chain_is_suggested_for_this_machine_only() {
+    fn an_unreachable_rpc_error_suggests_starting_a_chain_only_for_localhost_urls() {
         for (url, is_local) in [
             ("http://127.0.0.1:8545", true),
             ("http://localhost:8545", true),

@@ -14,12 +14,12 @@ use serde::Serialize;
 /// Standard output was closed by its reader: the command ends quietly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("standard output is closed")]
-pub struct Closed;
+pub struct StdoutClosed;
 
 /// A usage error: the command line cannot be carried out as given. The exit code is 2.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct Usage(pub String);
+pub struct UsageError(pub String);
 
 /// Refresh interval of progress displays.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
@@ -29,12 +29,12 @@ const MAX_RFC3339_SECONDS: u64 = 253_402_300_799;
 /// Writes to standard output.
 ///
 /// # Errors
-/// [`Closed`], or another error if the write fails, for example on a full disk.
+/// [`StdoutClosed`], or another error if the write fails, for example on a full disk.
 pub fn print(text: &str) -> anyhow::Result<()> {
     let mut out = io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
         Ok(()) => Ok(()),
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Err(Closed.into()),
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Err(StdoutClosed.into()),
         Err(error) => Err(anyhow::Error::new(error).context("cannot write to standard output")),
     }
 }

@@ -15,7 +15,7 @@ use axolotl_service::{password::first_line, user_file};
 use clap::Args;
 use zeroize::Zeroizing;
 
-use super::output::Usage;
+use super::output::UsageError;
 
 /// The size limit of a file that holds a secret.
 const MAX_SECRET_BYTES: u64 = 64 << 10;
@@ -95,7 +95,7 @@ fn ask(prompt: &str) -> anyhow::Result<Password> {
     match rpassword::prompt_password(prompt) {
         Ok(password) => Ok(Zeroizing::new(password)),
         Err(error) if error.kind() == io::ErrorKind::Interrupted => bail!("interrupted"),
-        Err(error) => Err(Usage(format!(
+        Err(error) => Err(UsageError(format!(
             "there is no terminal to ask for the password on ({error}): use --password-file or \
              --password-fd"
         ))

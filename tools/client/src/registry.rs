@@ -15,16 +15,16 @@ use anyhow::{Context, anyhow};
 use axolotl_common::registry_api::{NodeStatus, Problem, StatusResponse};
 use axolotl_service::{
     control_socket::SocketPath,
-    http_client::{self, Trust, is_loopback},
-    registry_urls::{NO_REPLICA_ADVICE, RegistryUrls, Retry, SendError},
-    url_secrets::PrivateUrl,
+    http_client::{self, TlsTrust, is_loopback},
+    registry_urls::{NO_REPLICA_ADVICE, RegistrySendError, RegistryUrls, ReplicaRetryPolicy},
+    url_secrets::RedactedUrl,
 };
 use reqwest::{Client, Method, RequestBuilder, Response, StatusCode};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 use tokio::time::timeout;
 
-use crate::{http::cause, options::ClientToken};
+use crate::{http::describe_error, options::RegistryClientToken};
 
 /// Default address of a registry.
 pub const DEFAULT_REGISTRY_URL: &str = "http://127.0.0.1:9090";
@@ -39,20 +39,20 @@ const UNKNOWN_OUTCOME_ADVICE: &str =
     "The command may have taken effect; check `axolotl status` before you repeat it";
 
 /// A successful response of the registry.
-pub struct Fetched {
+pub struct RegistryResponse {
     /// The URL of the replica that responded.
-    pub url: String,
+    pub replica_url: String,
     /// The time on the registry's clock, if the response has a `Date` header.
-    pub date: Option<SystemTime>,
+    pub registry_time: Option<SystemTime>,
     /// The body of the response.
     pub body: Vec<u8>,
 }
 
-impl Fetched {
+impl RegistryResponse {
     /// Parses the body.
     pub fn json<T: DeserializeOwned>(&self) -> anyhow::Result<T> {
         serde_json::from_slice(&self.body).with_context(|| {
-            let url = &self.url;
+            let url = &self.replica_url;
             format!("the server at {url} is not an Axolotl registry; check --registry")
         })
     }
@@ -65,8 +65,8 @@ impl Fetched {
 pub struct RegistryClient {
     http: Client,
     urls: RegistryUrls,
-    token: Option<ClientToken>,
-    socket: Option<Arc<SocketPath>>,
+    token: Option<RegistryClientToken>,
+    control_socket: Option<Arc<SocketPath>>,
     timeout: Duration,
 }
 
@@ -74,8 +74,8 @@ impl RegistryClient {
     /// Returns a client of these URLs.
     pub fn new(
         urls: RegistryUrls,
-        trust: Trust,
-        token: Option<ClientToken>,
+        trust: TlsTrust,
+        token: Option<RegistryClientToken>,
     ) -> anyhow::Result<Self> {
         Ok(Self {
             http: http_client::trusting(trust.for_registry())
@@ -83,7 +83,7 @@ impl RegistryClient {
                 .build()?,
             urls,
             token,
-            socket: None,
+            control_socket: None,
             timeout: DEFAULT_TIMEOUT,
         })
     }
@@ -98,7 +98,7 @@ impl RegistryClient {
                 .build()?,
             urls: SOCKET_URL.parse()?,
             token: None,
-            socket: Some(socket.into()),
+            control_socket: Some(socket.into()),
             timeout: DEFAULT_TIMEOUT,
         })
     }
@@ -128,7 +128,7 @@ impl RegistryClient {
 
     /// Returns whether calls go through the control socket.
     pub fn is_on_socket(&self) -> bool {
-        self.socket.is_some()
+        self.control_socket.is_some()
     }
 
     /// Fetches and parses the registry's status (`GET /status`).
@@ -142,22 +142,28 @@ impl RegistryClient {
     }
 
     /// Sends a GET request, and reads the whole response.
-    pub async fn fetch(&self, path: &str) -> anyhow::Result<Fetched> {
-        self.whole(self.get(path).await?).await
+    pub async fn fetch(&self, path: &str) -> anyhow::Result<RegistryResponse> {
+        self.read_body(self.get(path).await?).await
     }
 
     /// Sends a GET request, and returns as soon as the headers of the response have arrived. No
     /// timeout applies to reading the body.
     pub async fn get(&self, path: &str) -> anyhow::Result<Response> {
-        self.send(Method::GET, path, None, Retry::OtherUrls).await
+        self.send(Method::GET, path, None, ReplicaRetryPolicy::OtherUrls)
+            .await
     }
 
     /// Sends a POST request with a JSON body, and returns like [`Self::get`]. The call must be
     /// idempotent, because it may be repeated on another replica.
     pub async fn post(&self, path: &str, body: &impl Serialize) -> anyhow::Result<Response> {
         let json = serde_json::to_value(body)?;
-        self.send(Method::POST, path, Some(json), Retry::OtherUrls)
-            .await
+        self.send(
+            Method::POST,
+            path,
+            Some(json),
+            ReplicaRetryPolicy::OtherUrls,
+        )
+        .await
     }
 
     /// Sends a PUT request with `bytes` as its body. The call must be idempotent, because it may be
@@ -167,7 +173,7 @@ impl RegistryClient {
             Method::PUT,
             path,
             |request| request.body(bytes.clone()),
-            Retry::OtherUrls,
+            ReplicaRetryPolicy::OtherUrls,
         )
         .await
     }
@@ -178,7 +184,7 @@ impl RegistryClient {
         method: Method,
         path: &str,
         body: Option<Value>,
-    ) -> anyhow::Result<Fetched> {
+    ) -> anyhow::Result<RegistryResponse> {
         if self.urls.is_list() {
             // The command cannot fail over, so select a working replica with a read first. A
             // refusal of the read also shows that the replica works.
@@ -192,14 +198,16 @@ impl RegistryClient {
                 .or_else(|error| error.downcast::<RegistryRefusal>().map(drop))?;
         }
 
-        let response = self.send(method, path, body, Retry::Never).await?;
-        self.whole(response)
+        let response = self
+            .send(method, path, body, ReplicaRetryPolicy::Never)
+            .await?;
+        self.read_body(response)
             .await
             .map_err(|error| anyhow!("{error:#}\n{UNKNOWN_OUTCOME_ADVICE}"))
     }
 
     /// Reads the body of a response.
-    pub async fn whole(&self, response: Response) -> anyhow::Result<Fetched> {
+    pub async fn read_body(&self, response: Response) -> anyhow::Result<RegistryResponse> {
         let url = self.urls.current().to_string();
         let date = response
             .headers()
@@ -213,10 +221,10 @@ impl RegistryClient {
             .with_context(truncated)?
             .with_context(truncated)?;
 
-        Ok(Fetched {
+        Ok(RegistryResponse {
             body: body.into(),
-            url,
-            date,
+            replica_url: url,
+            registry_time: date,
         })
     }
 
@@ -225,7 +233,7 @@ impl RegistryClient {
         method: Method,
         path: &str,
         body: Option<Value>,
-        retry: Retry,
+        retry: ReplicaRetryPolicy,
     ) -> anyhow::Result<Response> {
         let add_body = |request: RequestBuilder| match &body {
             Some(body) => request.json(body),
@@ -241,7 +249,7 @@ impl RegistryClient {
         method: Method,
         path: &str,
         add_body: impl Fn(RequestBuilder) -> RequestBuilder,
-        retry: Retry,
+        retry: ReplicaRetryPolicy,
     ) -> anyhow::Result<Response> {
         let build_request = |url: &str| {
             let mut request = self.http.request(method.clone(), format!("{url}{path}"));
@@ -266,7 +274,7 @@ impl RegistryClient {
         // A registry explains an error in a JSON problem document. Without one, the server may not
         // be a registry at all.
         let problem = self
-            .whole(response)
+            .read_body(response)
             .await
             .and_then(|body| body.json::<Problem>())
             .ok();
@@ -281,7 +289,7 @@ impl RegistryClient {
             detail: detail.unwrap_or_else(|| {
                 "is it a registry? Check --registry, or look into its log".to_owned()
             }),
-            is_of_command: retry == Retry::Never,
+            is_of_command: retry == ReplicaRetryPolicy::Never,
         }
         .into())
     }
@@ -289,16 +297,16 @@ impl RegistryClient {
 
 /// Explains a request that got no response.
 fn explain_no_response(
-    url: &PrivateUrl,
-    error: &SendError,
+    url: &RedactedUrl,
+    error: &RegistrySendError,
     method: &Method,
-    retry: Retry,
+    retry: ReplicaRetryPolicy,
 ) -> anyhow::Error {
     let (cause, may_have_arrived) = match error {
-        SendError::Http(error) => (cause(error), !error.is_connect()),
-        SendError::Dns(_) => (error.to_string(), false),
-        SendError::Late => (error.to_string(), true),
-        SendError::NoReplica(_) => {
+        RegistrySendError::Http(error) => (describe_error(error), !error.is_connect()),
+        RegistrySendError::Dns(_) => (error.to_string(), false),
+        RegistrySendError::Late => (error.to_string(), true),
+        RegistrySendError::NoReplica(_) => {
             return anyhow!("no registry replica is available: {error}\n{NO_REPLICA_ADVICE}");
         }
     };
@@ -315,8 +323,10 @@ fn explain_no_response(
     }
 
     match retry {
-        Retry::Never => anyhow!("no response from {url}: {cause}\n{UNKNOWN_OUTCOME_ADVICE}"),
-        Retry::OtherUrls => anyhow!(
+        ReplicaRetryPolicy::Never => {
+            anyhow!("no response from {url}: {cause}\n{UNKNOWN_OUTCOME_ADVICE}")
+        }
+        ReplicaRetryPolicy::OtherUrls => anyhow!(
             "no response from {url}: {cause}\nThe command may have taken effect; it is safe to repeat it."
         ),
     }
@@ -333,7 +343,7 @@ pub fn read_status(value: Value) -> anyhow::Result<StatusResponse> {
 
 /// Returns the JSON-RPC URL at which this machine reaches a node: the node's public URL if the
 /// registry knows one, and otherwise its `rpc_url`.
-pub fn url_of(node: &NodeStatus) -> &str {
+pub fn rpc_url_of(node: &NodeStatus) -> &str {
     node.public_rpc_url.as_deref().unwrap_or(&node.rpc_url)
 }
 
@@ -382,10 +392,10 @@ mod tests {
     fn an_unreachable_registry_suggests_a_new_chain_only_if_local() {
         let text = |url| {
             explain_no_response(
-                &PrivateUrl::parse(url).unwrap(),
-                &SendError::Late,
+                &RedactedUrl::parse(url).unwrap(),
+                &RegistrySendError::Late,
                 &Method::GET,
-                Retry::Never,
+                ReplicaRetryPolicy::Never,
             )
             .to_string()
         };

@@ -43,7 +43,7 @@ pub fn render<const N: usize>(
 }
 
 /// Formats `name: value` lines with aligned values.
-pub fn facts(lines: &[(&str, String)]) -> String {
+pub fn key_value_lines(lines: &[(&str, String)]) -> String {
     let max_name_width = lines.iter().map(|(name, _)| name.chars().count()).max();
     // Add one column for the colon.
     let width = max_name_width.unwrap_or(0) + 1;
@@ -68,8 +68,8 @@ mod tests {
     }
 
     #[test]
-    fn the_values_of_facts_are_aligned() {
-        let text = facts(&[("a", "1".into()), ("long", "2".into())]);
+    fn values_in_a_key_value_list_are_aligned() {
+        let text = key_value_lines(&[("a", "1".into()), ("long", "2".into())]);
         assert_eq!(text, "a:    1\nlong: 2\n");
     }
 }

@@ -7,14 +7,14 @@ use alloy_primitives::{Address, B256, Bytes, address, b256, keccak256};
 use anyhow::{Context, bail, ensure};
 use axolotl_client::{
     options::WalletArgs,
-    output::{self, Usage},
+    output::{self, UsageError},
     wallet::read_address,
 };
 use axolotl_common::{genesis::dev_alloc, json::repeated_key};
 use axolotl_ledger::{
     amount::Amount,
     review_accounts,
-    standard_contracts::{self, CREATE2_DEPLOYER, Selection},
+    standard_contracts::{self, CREATE2_DEPLOYER, StandardContractSelection},
 };
 use axolotl_storage::data_dir::MAX_GENESIS_BYTES;
 use clap::Args;
@@ -41,7 +41,7 @@ pub struct AllocArgs {
     /// Add a CREATE2 deployer and Multicall3 at their usual addresses, unless a file puts code there.
     /// With `multicall3`, the deployer's address stays free for its keyless deployment, which Foundry needs.
     #[arg(long, value_name = "WHICH", num_args = 0..=1, default_missing_value = "true")]
-    pub(super) standard_contracts: Option<Selection>,
+    pub(super) standard_contracts: Option<StandardContractSelection>,
     #[command(flatten)]
     pub(super) wallet: WalletArgs,
 }
@@ -74,7 +74,7 @@ pub(super) fn alloc(args: &AllocArgs) -> anyhow::Result<Map<String, Value>> {
         let is_duplicate = alloc.insert(address.to_lowercase(), account).is_some();
         ensure!(
             !is_duplicate,
-            Usage(format!(
+            UsageError(format!(
                 "{address} appears twice in --dev, --fund, --alloc or --predeploy; specify it once"
             ))
         );
@@ -89,12 +89,14 @@ pub(super) fn alloc(args: &AllocArgs) -> anyhow::Result<Map<String, Value>> {
 
     for text in &args.fund {
         let Some((address, amount)) = text.split_once('=') else {
-            bail!(Usage(format!(
+            bail!(UsageError(format!(
                 "--fund {text:?}: expected ADDRESS=AMOUNT, such as 0x…=10ether"
             )));
         };
         let address = args.wallet.address(address)?;
-        let amount: Amount = amount.parse().map_err(|e| Usage(format!("--fund: {e}")))?;
+        let amount: Amount = amount
+            .parse()
+            .map_err(|e| UsageError(format!("--fund: {e}")))?;
         add(
             address.to_string(),
             json!({ "balance": format!("{:#x}", amount.0) }),
@@ -123,14 +125,14 @@ pub(super) fn alloc(args: &AllocArgs) -> anyhow::Result<Map<String, Value>> {
 
     let findings = review_accounts(&mut alloc);
     if let Some(refusal) = findings.iter().find(|finding| finding.is_refusal()) {
-        bail!(Usage(refusal.to_string()));
+        bail!(UsageError(refusal.to_string()));
     }
     super::warn_of(&findings);
 
     if let Some(selection) = args.standard_contracts {
         standard_contracts::add_to(&mut alloc, selection);
 
-        let has_standard_deployer = selection == Selection::All
+        let has_standard_deployer = selection == StandardContractSelection::All
             && alloc[&format!("{:#x}", CREATE2_DEPLOYER.address)]["code"]
                 == json!(CREATE2_DEPLOYER.code());
         if has_standard_deployer {

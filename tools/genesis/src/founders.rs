@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_as_people_save_it_names_the_same_owner_as_the_argument() {
+    fn an_owner_file_parses_like_the_argument_despite_bom_utf16_comments_or_line_breaks() {
         let owner = owner();
         let (start, end) = owner.split_at(70);
         let utf16 = format!("\u{feff}--owner {owner}\r\n");

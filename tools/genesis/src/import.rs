@@ -42,11 +42,11 @@ use alloy_primitives::{Address, B256};
 use anyhow::{Context, anyhow, bail, ensure};
 use axolotl_client::{
     options::{self, OutputArgs, WalletArgs},
-    output::{self, Usage},
+    output::{self, UsageError},
 };
 use axolotl_ledger::{
     ChainSpec, TemplateFile, amount::Amount, permissions::PERMISSIONS_ADDRESS,
-    standard_contracts::Selection,
+    standard_contracts::StandardContractSelection,
 };
 use axolotl_service::user_file;
 use clap::Args;
@@ -54,18 +54,18 @@ use indicatif::{ProgressBar, ProgressFinish};
 use serde_json::{Value, json};
 
 use self::{
-    accounts::{Accounts, Entry, StateFault, TemplateWriter},
-    download::Download,
-    fields::{Fields, SettingFault},
-    heights::Ancestry,
-    history::Copier,
+    accounts::{AccountCollector, OldStateEntry, StateImportFault, TemplateWriter},
+    download::OldStateDownload,
+    fields::{SettingFault, UntranslatedSettings},
+    heights::OldChainAncestry,
+    history::HistoryCopier,
     old_node::{ConnectionArgs, OldNode},
-    report::{Reason, Report},
-    translate::{Client, Translation},
+    report::{FieldDeviationReason, ImportReport},
+    translate::{OldChainClient, TranslatedGenesis},
 };
 use super::{
-    OfflineArgs, ParameterArgs, PermissionArgs, now, parameters::Assignment, permissions::Members,
-    read_template_in, warn_of, warn_of_deployer,
+    OfflineArgs, ParameterArgs, PermissionArgs, now, parameters::GenesisFieldOverride,
+    permissions::RoleMembers, read_template_in, warn_of, warn_of_deployer,
 };
 
 /// Largest file for `--keep-heights`: 256 blocks with some thousand transaction hashes each.
@@ -114,7 +114,7 @@ pub struct ImportArgs {
     #[arg(long, value_name = "AMOUNT")]
     base_fee_floor: Option<Amount>,
     /// Time between blocks instead of the old one, up to 1m.
-    #[arg(long, value_name = "TIME", value_parser = options::time)]
+    #[arg(long, value_name = "TIME", value_parser = options::parse_duration)]
     block_period: Option<Duration>,
     /// Last block of the old chain: transitions after it are left out. By default its head if heights are kept;
     /// otherwise all transitions apply. Besu's transitions by time apply if their time has passed.
@@ -130,7 +130,7 @@ pub struct ImportArgs {
     /// Add a CREATE2 deployer and Multicall3 at their usual addresses, unless the old chain has code there.
     /// With `multicall3`, the deployer's address stays free for its keyless deployment, which Foundry needs.
     #[arg(long, value_name = "WHICH", num_args = 0..=1, default_missing_value = "true", require_equals = true)]
-    standard_contracts: Option<Selection>,
+    standard_contracts: Option<StandardContractSelection>,
     /// Import a chain that has account permissioning contracts without --account-rules or a --sender. The new chain does not
     /// enforce those contracts.
     #[arg(long, conflicts_with = "account_rules")]
@@ -149,18 +149,18 @@ pub struct ImportArgs {
 
 /// What the flags ask for.
 #[derive(Default)]
-struct Options {
+struct ImportOptions {
     /// Values that outrank those of the genesis.
-    assignments: Vec<Assignment>,
+    genesis_overrides: Vec<GenesisFieldOverride>,
     /// Roles that the flags grant, in addition to those from the old chain's allow lists.
-    members: Members,
-    standard_contracts: Selection,
-    at_block: Option<u64>,
-    ignore_permissioning: bool,
+    granted_roles: RoleMembers,
+    standard_contracts: StandardContractSelection,
+    last_old_block: Option<u64>,
+    should_ignore_permissioning: bool,
     /// The permissioning contract that the new chain goes on enforcing.
-    account_rules: Option<Address>,
+    account_rules_contract: Option<Address>,
     /// The last old blocks, if heights are kept.
-    ancestry: Option<Ancestry>,
+    ancestry: Option<OldChainAncestry>,
     /// The chain ID that the old node reports, if the import uses a node.
     old_chain_id: Option<u64>,
     /// Whether the new chain's ID differs from the old node's. Such a trial import does not need
@@ -168,10 +168,10 @@ struct Options {
     is_rehearsal: bool,
 }
 
-impl Options {
+impl ImportOptions {
     /// Makes the new chain continue the old block numbers after the head of `ancestry`.
-    fn continue_after(&mut self, ancestry: Ancestry) {
-        self.at_block = Some(ancestry.head.number);
+    fn continue_after(&mut self, ancestry: OldChainAncestry) {
+        self.last_old_block = Some(ancestry.head.number);
         self.ancestry = Some(ancestry);
     }
 }
@@ -180,15 +180,15 @@ impl ImportArgs {
     /// Connects to the old node, if `--from-rpc` or `--keep-heights` names one.
     fn old_node(&self, progress: &ProgressBar) -> anyhow::Result<Option<OldNode>> {
         let (flag, url) = match (&self.from_rpc, &self.keep_heights) {
-            (Some(_), Some(Some(_))) => bail!(Usage(
+            (Some(_), Some(Some(_))) => bail!(UsageError(
                 "--from-rpc keeps the heights of its node; omit --keep-heights".to_owned()
             )),
             (None, Some(_)) if self.state.is_none() => {
-                bail!(Usage("--keep-heights needs the state of the last block; add --state, or use --from-rpc".to_owned()))
+                bail!(UsageError("--keep-heights needs the state of the last block; add --state, or use --from-rpc".to_owned()))
             }
             (Some(url), _) => ("--from-rpc", url),
             (None, Some(Some(url))) if url.contains("://") => ("--keep-heights", url),
-            (None, _) if self.history.is_some() => bail!(Usage(
+            (None, _) if self.history.is_some() => bail!(UsageError(
                 "--history needs a node of the old chain; add --from-rpc, or --keep-heights=URL"
                     .to_owned()
             )),
@@ -205,33 +205,35 @@ impl ImportArgs {
     fn ancestry(
         &self,
         node: Option<&OldNode>,
-        dump: &mut Input<'_>,
-    ) -> anyhow::Result<Option<Ancestry>> {
+        dump: &mut InputFile<'_>,
+    ) -> anyhow::Result<Option<OldChainAncestry>> {
         Ok(Some(match (&self.keep_heights, node) {
             (None, _) => return Ok(None),
             (Some(_), Some(node)) => node.ancestry(self.at_block)?,
             (Some(Some(file)), None) => {
                 let text = axolotl_client::read_file(Path::new(file), MAX_BLOCKS_FILE_BYTES)?;
-                Ancestry::of_file(&text, self.at_block).with_context(|| file.clone())?
+                OldChainAncestry::of_file(&text, self.at_block).with_context(|| file.clone())?
             }
-            (Some(None), None) => Ancestry::of_dump(&dump.peek(FIRST_LINE_BYTES)?, self.at_block)
-                .with_context(|| dump.name.clone())?,
+            (Some(None), None) => {
+                OldChainAncestry::of_dump(&dump.peek(FIRST_LINE_BYTES)?, self.at_block)
+                    .with_context(|| dump.name.clone())?
+            }
         }))
     }
 
-    fn options(&self) -> anyhow::Result<Options> {
+    fn options(&self) -> anyhow::Result<ImportOptions> {
         let base_fee_floor = self
             .base_fee_floor
             .map(|floor| u64::try_from(floor.0))
             .transpose()
-            .map_err(|_| Usage("--base-fee-floor: not below 2^64 wei".to_owned()))?;
+            .map_err(|_| UsageError("--base-fee-floor: not below 2^64 wei".to_owned()))?;
         let mut offline = json!({});
         self.offline.add_to(&mut offline);
         let period_ms = self
             .block_period
             .map(|period| u64::try_from(period.as_millis()).unwrap_or(u64::MAX));
 
-        let mut assignments = Assignment::given([
+        let mut assignments = GenesisFieldOverride::given([
             (
                 "--block-period",
                 "axolotl.timing.minBlockIntervalMs",
@@ -286,27 +288,27 @@ impl ImportArgs {
         ]);
         assignments.extend(self.parameters.assignments(&self.wallet)?);
 
-        Ok(Options {
-            assignments,
-            members: self.permissions.members(&self.wallet)?,
+        Ok(ImportOptions {
+            genesis_overrides: assignments,
+            granted_roles: self.permissions.members(&self.wallet)?,
             standard_contracts: self.standard_contracts.unwrap_or_default(),
-            at_block: self.at_block,
-            ignore_permissioning: self.ignore_permissioning,
-            account_rules: self.parameters.account_rules(),
-            ..Options::default()
+            last_old_block: self.at_block,
+            should_ignore_permissioning: self.ignore_permissioning,
+            account_rules_contract: self.parameters.account_rules(),
+            ..ImportOptions::default()
         })
     }
 }
 
 /// A file that is read once.
-struct Input<'a> {
+struct InputFile<'a> {
     name: String,
     /// 0 for a pipe.
     size_bytes: u64,
     content: Box<dyn Read + 'a>,
 }
 
-impl<'a> Input<'a> {
+impl<'a> InputFile<'a> {
     fn open(path: &Path) -> anyhow::Result<Self> {
         let name = path.display().to_string();
         ensure!(path.exists(), "{name} does not exist");
@@ -342,13 +344,13 @@ impl<'a> Input<'a> {
 
     /// Returns a reader of the decoded text, which advances `progress` as it is read.
     fn text(&mut self, progress: &ProgressBar) -> impl Read {
-        begin(progress, "reading", self.size_bytes);
+        begin_progress_step(progress, "reading", self.size_bytes);
         user_file::decoded(progress.wrap_read(&mut self.content))
     }
 }
 
 /// Restarts the progress bar for a step with `length` units of work.
-pub(crate) fn begin(progress: &ProgressBar, step: &'static str, length: u64) {
+pub(crate) fn begin_progress_step(progress: &ProgressBar, step: &'static str, length: u64) {
     progress.reset();
     progress.set_length(length);
     progress.set_message(step);
@@ -363,7 +365,7 @@ pub(crate) fn begin(progress: &ProgressBar, step: &'static str, length: u64) {
 pub(super) fn run(args: &ImportArgs) -> anyhow::Result<()> {
     let out = &args.out;
     let (report, warnings) = import(args)?;
-    if args.standard_contracts == Some(Selection::All) {
+    if args.standard_contracts == Some(StandardContractSelection::All) {
         warn_of_deployer();
     }
 
@@ -399,7 +401,7 @@ pub(super) fn run(args: &ImportArgs) -> anyhow::Result<()> {
 }
 
 /// Writes the template, and returns the report and the warnings.
-fn import(args: &ImportArgs) -> anyhow::Result<(Report, Vec<String>)> {
+fn import(args: &ImportArgs) -> anyhow::Result<(ImportReport, Vec<String>)> {
     let out = &args.out;
     let check_out_is_new = || {
         ensure!(
@@ -412,8 +414,8 @@ fn import(args: &ImportArgs) -> anyhow::Result<(Report, Vec<String>)> {
     check_out_is_new()?;
 
     let mut options = args.options()?;
-    let genesis = args.file.as_deref().map(Input::open).transpose()?;
-    let mut dump = args.state.as_deref().map(Input::open).transpose()?;
+    let genesis = args.file.as_deref().map(InputFile::open).transpose()?;
+    let mut dump = args.state.as_deref().map(InputFile::open).transpose()?;
     let new_bar = || output::long_bar(0).with_finish(ProgressFinish::AndClear);
     let progress = new_bar();
 
@@ -432,7 +434,7 @@ fn import(args: &ImportArgs) -> anyhow::Result<(Report, Vec<String>)> {
     let mut copier = node
         .as_ref()
         .zip(args.history.as_deref())
-        .map(|(node, directory)| Copier::open(node, directory))
+        .map(|(node, directory)| HistoryCopier::open(node, directory))
         .transpose()?;
     if let Some(dump) = &mut dump
         && let Some(ancestry) = args.ancestry(node.as_ref(), dump)?
@@ -445,7 +447,7 @@ fn import(args: &ImportArgs) -> anyhow::Result<(Report, Vec<String>)> {
 
     // The last step for every source of the state: check the finished template at `partial`, copy
     // or check the old blocks, and give the template its final name.
-    let mut publish = |partial: &Path, mut report: Report| {
+    let mut publish = |partial: &Path, mut report: ImportReport| {
         progress.finish_and_clear();
         let warnings = read_template_in(partial, &scratch)?.for_new_chain()?;
         let mut warnings = Vec::from_iter(warnings.iter().map(ToString::to_string));
@@ -478,7 +480,7 @@ fn import(args: &ImportArgs) -> anyhow::Result<(Report, Vec<String>)> {
     };
 
     if let (Some(node), None) = (&node, &dump) {
-        let mut download = Download::open(node, out, &progress)?;
+        let mut download = OldStateDownload::open(node, out, &progress)?;
         let outcome = download
             .import(genesis, &mut options)
             .and_then(|report| publish(&download.template_path(), report));
@@ -503,73 +505,87 @@ fn import(args: &ImportArgs) -> anyhow::Result<(Report, Vec<String>)> {
 
 /// Runs [`convert`], and syncs the file.
 fn write_template(
-    genesis: Option<Input<'_>>,
-    dump: Option<Input<'_>>,
-    options: &Options,
+    genesis: Option<InputFile<'_>>,
+    dump: Option<InputFile<'_>>,
+    options: &ImportOptions,
     scratch: &Path,
     file: File,
     progress: &ProgressBar,
-) -> anyhow::Result<Report> {
+) -> anyhow::Result<ImportReport> {
     let mut file = BufWriter::new(file);
     let report = convert(genesis, dump, options, scratch, &mut file, progress)?;
     file.flush()
         .and_then(|()| file.get_ref().sync_all())
-        .map_err(StateFault::Writing)?;
+        .map_err(StateImportFault::Writing)?;
     Ok(report)
 }
 
 /// Translates the genesis, and runs every check that does not need the dump. A wrong setting then
 /// fails early, because reading the dump may take minutes.
 fn read_settings(
-    mut genesis: Option<Input<'_>>,
+    mut genesis: Option<InputFile<'_>>,
     has_dump: bool,
-    options: &Options,
-    accounts: &mut Accounts,
+    options: &ImportOptions,
+    accounts: &mut AccountCollector,
     progress: &ProgressBar,
-) -> anyhow::Result<(Translation, Arc<ChainSpec>)> {
+) -> anyhow::Result<(TranslatedGenesis, Arc<ChainSpec>)> {
     let document = match &mut genesis {
-        Some(genesis) => Some(reader::genesis(genesis.text(progress), accounts, has_dump)?),
+        Some(genesis) => Some(reader::read_genesis(
+            genesis.text(progress),
+            accounts,
+            has_dump,
+        )?),
         None => None,
     };
     let mut translation = match document {
-        Some(document) if has_dump && own::is_own(&document) => own::translate(document, options)?,
-        other => Translation::of(other.map(Fields::of).transpose()?, options, has_dump)?,
+        Some(document) if has_dump && own::is_axolotl_genesis(&document) => {
+            own::translate(document, options)?
+        }
+        other => TranslatedGenesis::of(
+            other.map(UntranslatedSettings::of).transpose()?,
+            options,
+            has_dump,
+        )?,
     };
 
-    if let (Some(Client::Besu), Some(account)) = (translation.report.client, accounts.decimal_nonce)
-    {
+    if let (Some(OldChainClient::Besu), Some(account)) = (
+        translation.report.client,
+        accounts.account_with_ambiguous_nonce,
+    ) {
         return Err(SettingFault::Nonce(account).into());
     }
-    accounts.contracts.check(options, &mut translation.report)?;
+    accounts
+        .affected_contracts
+        .check(options, &mut translation.report)?;
 
     // Validate the settings as a template without accounts. Turn off the two features that need
     // accounts: permissions need an administrator, and account rules need their contract.
-    let mut probe = translation.settings.clone();
+    let mut probe = translation.template_settings.clone();
     probe["alloc"] = json!({});
     probe["axolotl"]["permissions"] = false.into();
     super::parameters::set(&mut probe, super::parameters::ACCOUNT_RULES, Value::Null);
-    let spec = TemplateFile::read(&probe.to_string(), now())?.spec;
+    let spec = TemplateFile::read(&probe.to_string(), now())?.provisional_spec;
     Ok((translation, spec))
 }
 
 /// Writes the template for a genesis, a dump, or both. Temporary files for sorting go to the
 /// directory `scratch`.
 fn convert(
-    genesis: Option<Input<'_>>,
-    mut dump: Option<Input<'_>>,
-    options: &Options,
+    genesis: Option<InputFile<'_>>,
+    mut dump: Option<InputFile<'_>>,
+    options: &ImportOptions,
     scratch: &Path,
     out: &mut dyn Write,
     progress: &ProgressBar,
-) -> anyhow::Result<Report> {
-    let mut accounts = Accounts::new(scratch);
+) -> anyhow::Result<ImportReport> {
+    let mut accounts = AccountCollector::new(scratch);
     // The name of the file that was read last, which errors are attributed to.
     let mut file_name = genesis.as_ref().map(|genesis| genesis.name.clone());
     let (translation, spec) =
         read_settings(genesis, dump.is_some(), options, &mut accounts, progress)
             .map_err(|error| in_file(error, file_name.as_deref()))?;
-    let Translation {
-        mut settings,
+    let TranslatedGenesis {
+        template_settings: mut settings,
         mut allow_lists,
         mut report,
     } = translation;
@@ -577,17 +593,19 @@ fn convert(
     let mut stated_root = None;
     if let Some(dump) = &mut dump {
         file_name = Some(dump.name.clone());
-        stated_root = reader::dump(dump.text(progress), &mut accounts)
+        stated_root = reader::read_dump(dump.text(progress), &mut accounts)
             .map_err(|error| in_file(error, file_name.as_deref()))?;
         accounts
-            .contracts
+            .affected_contracts
             .check(options, &mut report)
             .map_err(|fault| in_file(fault.into(), file_name.as_deref()))?;
     }
 
     let mut writer = TemplateWriter::begin(out)?;
-    let keeps_lists_in_state =
-        matches!(report.client, Some(Client::PolygonEdge | Client::SubnetEvm));
+    let keeps_lists_in_state = matches!(
+        report.client,
+        Some(OldChainClient::PolygonEdge | OldChainClient::SubnetEvm)
+    );
     let lists = (keeps_lists_in_state && dump.is_some()).then_some(&mut allow_lists);
     let (missing_contracts, system_accounts) = accounts
         .write(
@@ -603,19 +621,19 @@ fn convert(
         writer.account(&contract.address, &contract.account())?;
     }
 
-    if report.client == Some(Client::Axolotl) {
+    if report.client == Some(OldChainClient::Axolotl) {
         system_accounts.apply(&spec, options, &mut settings, &mut report)?;
     }
-    if report.client == Some(Client::SubnetEvm) && report.state.root_checked {
+    if report.client == Some(OldChainClient::SubnetEvm) && report.state.root_checked {
         allow_lists.drop_lists_absent_from_state(&mut report);
     }
 
     let mut members = allow_lists.members(&mut report);
-    members.extend(options.members.clone());
-    if members != Members::default() {
+    members.extend(options.granted_roles.clone());
+    if members != RoleMembers::default() {
         ensure!(
             !members.administrators.is_empty(),
-            Usage(
+            UsageError(
                 "no account administers all allow lists, so nobody could change the roles; name one with --administrator"
                     .to_owned()
             )
@@ -632,7 +650,7 @@ fn convert(
         report.note_free_gas();
     }
     if dump.is_none() {
-        report.differs("alloc", Reason::GenesisState);
+        report.differs("alloc", FieldDeviationReason::GenesisState);
     }
 
     writer.finish(&settings)?;
@@ -645,15 +663,15 @@ pub(crate) fn for_each_key(
     progress: &ProgressBar,
     mut visit: impl FnMut(Address, Option<B256>),
 ) -> anyhow::Result<()> {
-    let mut input = Input::open(template)?;
-    let mut accounts = Accounts::new(&std::env::temp_dir());
-    reader::genesis(input.text(progress), &mut accounts, false)
+    let mut input = InputFile::open(template)?;
+    let mut accounts = AccountCollector::new(&std::env::temp_dir());
+    reader::read_genesis(input.text(progress), &mut accounts, false)
         .map_err(|error| in_file(error, Some(&input.name)))?;
 
     accounts.for_each(|entry| {
         match entry {
-            Entry::Account(account) => visit(account.address, None),
-            Entry::Slot(address, slot, _) => visit(address, Some(slot)),
+            OldStateEntry::Account(account) => visit(account.address, None),
+            OldStateEntry::Slot(address, slot, _) => visit(address, Some(slot)),
         }
         Ok(())
     })
@@ -673,15 +691,19 @@ pub mod fuzzing {
 
     use axolotl_common::json::repeated_key;
 
-    use super::{Assignment, Input, Options, ProgressBar, convert};
+    use super::{GenesisFieldOverride, ImportOptions, InputFile, ProgressBar, convert};
 
     fn accepts(genesis: Option<&[u8]>, dump: Option<&[u8]>) -> bool {
-        let options = Options {
-            assignments: Assignment::given([("--chain-id", "config.chainId", Some(1.into()))]),
-            ..Options::default()
+        let options = ImportOptions {
+            genesis_overrides: GenesisFieldOverride::given([(
+                "--chain-id",
+                "config.chainId",
+                Some(1.into()),
+            )]),
+            ..ImportOptions::default()
         };
-        let genesis = genesis.map(Input::of_bytes);
-        let dump = dump.map(Input::of_bytes);
+        let genesis = genesis.map(InputFile::of_bytes);
+        let dump = dump.map(InputFile::of_bytes);
 
         let mut template = Vec::new();
         let Ok(report) = convert(

@@ -19,8 +19,8 @@ use std::{
 use alloy_primitives::U256;
 use anyhow::{Context, ensure};
 use axolotl_client::{
-    options::{OutputArgs, time},
-    output::{self, Usage},
+    options::{OutputArgs, parse_duration},
+    output::{self, UsageError},
     table,
     wallet::store::create_exclusive,
 };
@@ -134,7 +134,7 @@ pub struct OfflineArgs {
     offline_threshold: Option<usize>,
     /// Delay before validators vote for a validator set change, unless it only replaces unresponsive validators; by
     /// default 10 minutes.
-    #[arg(long, value_name = "TIME", value_parser = time, requires = "offline_keys")]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration, requires = "offline_keys")]
     change_delay: Option<Duration>,
     /// An organisation that owns seats: its name, its owner key (`axolotl owner new-key`), and the key of each of its
     /// validators; or the owner.txt that its playbook wrote. Repeat for each; every validator then needs an owner.
@@ -210,7 +210,7 @@ pub struct MakeArgs {
     /// Quorum rule: `byzantine` tolerates fewer than a third of the validators being malicious, `majority` tolerates
     /// only crashes.
     #[arg(long, default_value = "byzantine", value_name = "RULE")]
-    quorum: Rule,
+    quorum: QuorumRuleArg,
     #[command(flatten)]
     alloc: AllocArgs,
     /// Public key (a registry's) that may change the validator set. Without one, the set is fixed permanently.
@@ -253,12 +253,12 @@ pub struct MakeArgs {
 
 /// How many must agree.
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum Rule {
+enum QuorumRuleArg {
     Byzantine,
     Majority,
 }
 
-impl Rule {
+impl QuorumRuleArg {
     fn rule(self) -> QuorumRule {
         match self {
             Self::Byzantine => QuorumRule::Byzantine,
@@ -303,7 +303,7 @@ pub fn run(args: GenesisArgs) -> anyhow::Result<ExitCode> {
 
 /// Runs `axolotl genesis show`.
 fn show(args: &FileArgs) -> anyhow::Result<()> {
-    match read_either(&args.file, Purpose::ExistingChain)? {
+    match read_either(&args.file, GenesisReadPurpose::ExistingChain)? {
         GenesisOrTemplate::Template(template) => show_template(&template, args),
         GenesisOrTemplate::Genesis(spec, funds) => show_genesis(&spec, &funds, args.output.json),
     }
@@ -311,13 +311,19 @@ fn show(args: &FileArgs) -> anyhow::Result<()> {
 
 /// Runs `axolotl genesis check`.
 fn check(args: &FileArgs) -> anyhow::Result<()> {
-    match read_either(&args.file, Purpose::NewChain)? {
+    match read_either(&args.file, GenesisReadPurpose::NewChain)? {
         GenesisOrTemplate::Template(template) => {
             let findings = template
                 .for_new_chain()
                 .with_context(|| args.file.display().to_string())?;
             let warnings = findings.iter().map(ToString::to_string).collect();
-            print_check_result(&template.spec, &template.params, true, warnings, args)
+            print_check_result(
+                &template.provisional_spec,
+                &template.new_chain_params,
+                true,
+                warnings,
+                args,
+            )
         }
         GenesisOrTemplate::Genesis(spec, _) => {
             let findings = findings_in(spec.genesis.value());
@@ -336,7 +342,7 @@ fn check(args: &FileArgs) -> anyhow::Result<()> {
 /// What a genesis is read for. Only an existing chain is exempt from the checks that release 0.1
 /// lacked.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Purpose {
+enum GenesisReadPurpose {
     NewChain,
     ExistingChain,
 }
@@ -348,7 +354,7 @@ enum GenesisOrTemplate {
 }
 
 /// Reads a genesis or a template. A small file is read only once, so `path` may be a pipe.
-fn read_either(path: &Path, purpose: Purpose) -> anyhow::Result<GenesisOrTemplate> {
+fn read_either(path: &Path, purpose: GenesisReadPurpose) -> anyhow::Result<GenesisOrTemplate> {
     let (spec, funds) = if is_large(path) {
         if has_validators(path) == Some(false) {
             return Ok(GenesisOrTemplate::Template(read_template(path)?.into()));
@@ -380,7 +386,7 @@ fn show_genesis(spec: &ChainSpec, funds: &Funds, as_json: bool) -> anyhow::Resul
 /// Prints what a template decides. Validators, hashes and time are known only once a chain is
 /// formed from the template.
 fn show_template(template: &TemplateFile, args: &FileArgs) -> anyhow::Result<()> {
-    let spec = &template.spec;
+    let spec = &template.provisional_spec;
     // The accounts of a large template are not in memory.
     let funds = (!is_large(&args.file)).then(|| total_funds(spec));
     let params = axolotl_common::params::ChainParams::of_genesis(&spec.genesis);
@@ -391,7 +397,7 @@ fn show_template(template: &TemplateFile, args: &FileArgs) -> anyhow::Result<()>
             "template": true,
             "chain_id": spec.chain.id,
             "origin": spec.origin(),
-            "gas_limit": spec.gas_limit,
+            "gas_limit": spec.initial_gas_limit,
             "quorum_rule": axolotl.quorum_rule,
             "offline_keys": axolotl.offline_keys,
             "funded_accounts": funds.as_ref().map(|funds| funds.accounts),
@@ -426,7 +432,7 @@ fn show_template(template: &TemplateFile, args: &FileArgs) -> anyhow::Result<()>
             .iter()
             .map(|(name, value)| (name.as_str(), value.clone())),
     );
-    output::print(&table::facts(&facts))
+    output::print(&table::key_value_lines(&facts))
 }
 
 /// Reads a template that the user named.
@@ -496,7 +502,7 @@ fn print_check_result(
             "block_hash": block_hash,
             "template": is_template,
             "osaka_time": spec.osaka_time,
-            "gas_limit": spec.gas_limit,
+            "gas_limit": spec.initial_gas_limit,
             "executable_gas": executable,
             "largest_record": record.total(),
             "max_record": MAX_BLOCK_RECORD_BYTES,
@@ -509,7 +515,7 @@ fn print_check_result(
             Some(from) => format!("Prague, Osaka from timestamp {from}"),
         };
         let pending = || "known once the validators are".to_owned();
-        output::print(&table::facts(&[
+        output::print(&table::key_value_lines(&[
             (
                 if is_template { "Template" } else { "Genesis" },
                 format!("{} is well-formed", args.file.display()),
@@ -524,7 +530,7 @@ fn print_check_result(
                 block_hash.map_or_else(pending, |hash| hash.to_string()),
             ),
             ("Rules", rules),
-            ("Gas limit", spec.gas_limit.to_string()),
+            ("Gas limit", spec.initial_gas_limit.to_string()),
             (
                 "  in a round",
                 format!(
@@ -563,7 +569,7 @@ fn warn_of_slow_blocks(spec: &ChainSpec) {
 
 /// Why a text is not a valid `LABEL,KEY,VOLUME` of a validator.
 #[derive(Debug, thiserror::Error)]
-pub enum MemberFault {
+pub enum ValidatorArgFault {
     /// The text does not have three parts.
     #[error("expected LABEL,KEY,VOLUME: `axolotl keys show` prints it")]
     Parts,
@@ -583,12 +589,12 @@ pub fn read_node_key(key: &str) -> Result<PublicKey, ParseIdError> {
 }
 
 /// Reads a validator as `axolotl keys show` prints it.
-pub fn read_validator(text: &str) -> Result<Member, MemberFault> {
+pub fn read_validator(text: &str) -> Result<Member, ValidatorArgFault> {
     let mut parts = text.split(',').map(str::trim);
     let (Some(label), Some(key), Some(volume), None) =
         (parts.next(), parts.next(), parts.next(), parts.next())
     else {
-        return Err(MemberFault::Parts);
+        return Err(ValidatorArgFault::Parts);
     };
     Ok(Member {
         node_id: label.parse::<NodeId>()?,
@@ -600,30 +606,34 @@ pub fn read_validator(text: &str) -> Result<Member, MemberFault> {
 /// Reads and checks a genesis as a node does at startup. For a small file, the error names all
 /// faults. A large file is read as a stream, which stops at the first fault.
 pub fn read(path: &Path) -> anyhow::Result<(Arc<ChainSpec>, Funds)> {
-    read_for(path, Purpose::ExistingChain)
+    read_for(path, GenesisReadPurpose::ExistingChain)
 }
 
-fn read_for(path: &Path, purpose: Purpose) -> anyhow::Result<(Arc<ChainSpec>, Funds)> {
+fn read_for(path: &Path, purpose: GenesisReadPurpose) -> anyhow::Result<(Arc<ChainSpec>, Funds)> {
     let name = || path.display().to_string();
     if is_large(path) {
         let head = match purpose {
-            Purpose::NewChain => read_new_genesis(path, &env::temp_dir())?,
-            Purpose::ExistingChain => read_genesis(path, &env::temp_dir())?,
+            GenesisReadPurpose::NewChain => read_new_genesis(path, &env::temp_dir())?,
+            GenesisReadPurpose::ExistingChain => read_genesis(path, &env::temp_dir())?,
         };
         let spec = ChainSpec::with_state_root(head.document, head.state_root);
-        return Ok((spec.with_context(name)?, head.funds));
+        return Ok((spec.with_context(name)?, head.balance_totals));
     }
 
     let text = axolotl_client::read_file(path, MAX_GENESIS_BYTES)?;
     parse(path, &text, purpose)
 }
 
-fn parse(path: &Path, text: &str, purpose: Purpose) -> anyhow::Result<(Arc<ChainSpec>, Funds)> {
+fn parse(
+    path: &Path,
+    text: &str,
+    purpose: GenesisReadPurpose,
+) -> anyhow::Result<(Arc<ChainSpec>, Funds)> {
     let name = || path.display().to_string();
     let document = GenesisDocument::parse(text.as_bytes()).with_context(name)?;
 
     // An existing chain with a legacy genesis must keep working, so it skips the stricter checks.
-    let is_exempt = purpose == Purpose::ExistingChain && document.is_legacy();
+    let is_exempt = purpose == GenesisReadPurpose::ExistingChain && document.is_legacy();
     let spec = if is_exempt {
         ChainSpec::of_existing_chain(document).with_context(name)?.0
     } else {
@@ -679,10 +689,11 @@ fn make(args: &MakeArgs) -> anyhow::Result<()> {
         "alloc": alloc,
         "axolotl": axolotl,
     });
-    let document = GenesisDocument::from_value(value.clone()).map_err(|e| Usage(e.to_string()))?;
+    let document =
+        GenesisDocument::from_value(value.clone()).map_err(|e| UsageError(e.to_string()))?;
     value["axolotl"] = serde_json::to_value(document.axolotl())?;
     let document = GenesisDocument::from_value(value)?;
-    let spec = spec_of(document).map_err(|e| Usage(format!("{e:#}")))?;
+    let spec = spec_of(document).map_err(|e| UsageError(format!("{e:#}")))?;
 
     let text = format!("{:#}\n", spec.genesis.value());
     match &args.out {
@@ -745,7 +756,7 @@ fn summary(spec: &ChainSpec, funds: &Funds) -> Value {
         "genesis_hash": spec.chain.genesis_hash,
         "block_hash": spec.genesis_block.header.hash_slow(),
         "timestamp": spec.genesis_block.header.timestamp,
-        "gas_limit": spec.gas_limit,
+        "gas_limit": spec.initial_gas_limit,
         "quorum_rule": axolotl.quorum_rule,
         "quorum": axolotl.quorum_rule.quorum(validator_count),
         "authority_key": axolotl.authority_key,
@@ -786,7 +797,7 @@ fn render(spec: &ChainSpec, funds: &Funds) -> String {
         .map_or("none".to_owned(), |offline| {
             format!("{} of {} decide", offline.threshold, offline.keys.len())
         });
-    let mut text = table::facts(&[
+    let mut text = table::key_value_lines(&[
         ("Chain id", spec.chain.id.to_string()),
         ("Genesis hash", spec.chain.genesis_hash.to_string()),
         (
@@ -797,7 +808,7 @@ fn render(spec: &ChainSpec, funds: &Funds) -> String {
             "Time",
             time.map_or("beyond all calendars".to_owned(), output::time_text),
         ),
-        ("Gas limit", spec.gas_limit.to_string()),
+        ("Gas limit", spec.initial_gas_limit.to_string()),
         (
             "Funded",
             format!(
@@ -852,7 +863,10 @@ fn render(spec: &ChainSpec, funds: &Funds) -> String {
         };
         if let Some(model) = axolotl.fault_model {
             text.push('\n');
-            text.push_str(&table::facts(&[("Fault model", model.to_string())]));
+            text.push_str(&table::key_value_lines(&[(
+                "Fault model",
+                model.to_string(),
+            )]));
         }
         let rows: Vec<_> = axolotl.owners.iter().map(row).collect();
         text.push('\n');

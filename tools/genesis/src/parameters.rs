@@ -3,7 +3,7 @@
 use alloy_primitives::Address;
 use axolotl_client::options::WalletArgs;
 use axolotl_common::params::{AccountAddress, MaxBaseFeeMultiple};
-use axolotl_ledger::{amount::Amount, params::typed_address};
+use axolotl_ledger::{amount::Amount, params::parse_checksummed_address};
 use axolotl_service::user_file;
 use clap::Args;
 use serde_json::{Value, json};
@@ -35,7 +35,7 @@ pub struct ParameterArgs {
     block_reward: Option<Amount>,
     /// Contract whose `transactionAllowed` must permit each transaction, as under Besu's account permissioning. It must be
     /// among the accounts of the genesis.
-    #[arg(long, value_name = "ADDRESS", value_parser = typed_address)]
+    #[arg(long, value_name = "ADDRESS", value_parser = parse_checksummed_address)]
     account_rules: Option<AccountAddress>,
 }
 
@@ -46,14 +46,14 @@ fn parse_size(text: &str) -> Result<u64, &'static str> {
 
 /// The value that a flag gives to a field of a genesis.
 #[derive(Clone, Debug)]
-pub(super) struct Assignment {
+pub(super) struct GenesisFieldOverride {
     pub(super) flag: &'static str,
     /// Path of the field.
-    pub(super) field: &'static str,
+    pub(super) field_path: &'static str,
     pub(super) value: Value,
 }
 
-impl Assignment {
+impl GenesisFieldOverride {
     /// Returns an assignment for each `(flag, field, value)` whose flag was given, and so has a
     /// value.
     pub(super) fn given<const N: usize>(
@@ -62,7 +62,7 @@ impl Assignment {
         let given = |(flag, field, value): (_, _, Option<Value>)| {
             Some(Self {
                 flag,
-                field,
+                field_path: field,
                 value: value?,
             })
         };
@@ -93,7 +93,10 @@ impl ParameterArgs {
     ///
     /// # Errors
     /// When the address of the fee recipient is invalid.
-    pub(super) fn assignments(&self, wallet: &WalletArgs) -> anyhow::Result<Vec<Assignment>> {
+    pub(super) fn assignments(
+        &self,
+        wallet: &WalletArgs,
+    ) -> anyhow::Result<Vec<GenesisFieldOverride>> {
         let recipient = self
             .fee_recipient
             .as_ref()
@@ -102,7 +105,7 @@ impl ParameterArgs {
             .map(|address| json!(format!("{address:#x}")));
         let reward = self.block_reward.map(|amount| json!(amount.0.to_string()));
 
-        Ok(Assignment::given([
+        Ok(GenesisFieldOverride::given([
             (
                 "--max-code-bytes",
                 "axolotl.maxCodeBytes",

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use alloy_primitives::{Address, B256};
 use anyhow::ensure;
-use axolotl_client::{options::WalletArgs, output::Usage};
+use axolotl_client::{options::WalletArgs, output::UsageError};
 use axolotl_ledger::{
-    Role,
+    AccountRole,
     permissions::{PERMISSIONS_ADDRESS, REPLACEABLE_SLOT, permissions_code},
 };
 use clap::Args;
@@ -53,7 +53,7 @@ impl PermissionArgs {
         let address = PERMISSIONS_ADDRESS.to_string().to_lowercase();
         ensure!(
             alloc.insert(address, contract).is_none(),
-            Usage(format!(
+            UsageError(format!(
                 "--administrator: {PERMISSIONS_ADDRESS} is already in --alloc or --predeploy; remove it there"
             ))
         );
@@ -65,12 +65,12 @@ impl PermissionArgs {
     ///
     /// # Errors
     /// When an address is invalid.
-    pub(super) fn members(&self, wallet: &WalletArgs) -> anyhow::Result<Members> {
+    pub(super) fn members(&self, wallet: &WalletArgs) -> anyhow::Result<RoleMembers> {
         let read = |account: &String| {
             let account = wallet.address(account)?;
             ensure!(
                 !account.is_zero(),
-                Usage(
+                UsageError(
                     "the zero address cannot send transactions; specify another account".to_owned()
                 )
             );
@@ -88,31 +88,31 @@ impl PermissionArgs {
                 .transpose()
         };
 
-        Ok(Members {
+        Ok(RoleMembers {
             administrators: read_all(&self.administrators)?,
-            senders: read_if_given(&self.senders)?,
-            deployers: read_if_given(&self.deployers)?,
+            sender_allow_list: read_if_given(&self.senders)?,
+            deployer_allow_list: read_if_given(&self.deployers)?,
         })
     }
 }
 
 /// The accounts with a role. None of them is the zero address, which stands for every account.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Members {
+pub(super) struct RoleMembers {
     pub(super) administrators: BTreeSet<Address>,
     /// Without a list anyone can send.
-    pub(super) senders: Option<BTreeSet<Address>>,
+    pub(super) sender_allow_list: Option<BTreeSet<Address>>,
     /// Without a list every sender can create contracts.
-    pub(super) deployers: Option<BTreeSet<Address>>,
+    pub(super) deployer_allow_list: Option<BTreeSet<Address>>,
 }
 
-impl Members {
+impl RoleMembers {
     /// Adds the accounts of `others` to the list of each role.
     pub(super) fn extend(&mut self, others: Self) {
         self.administrators.extend(others.administrators);
         for (own, added) in [
-            (&mut self.senders, others.senders),
-            (&mut self.deployers, others.deployers),
+            (&mut self.sender_allow_list, others.sender_allow_list),
+            (&mut self.deployer_allow_list, others.deployer_allow_list),
         ] {
             if let Some(added) = added {
                 own.get_or_insert_default().extend(added);
@@ -134,7 +134,7 @@ impl Members {
                 json!(B256::with_last_byte(1)),
             )
         });
-        let role_slot = |(account, role): (Address, Role)| {
+        let role_slot = |(account, role): (Address, AccountRole)| {
             let value = B256::with_last_byte(role as u8);
             (account.into_word().to_string(), json!(value))
         };
@@ -154,19 +154,22 @@ impl Members {
     }
 
     /// Returns the role of each account. The role of the zero address applies to every account.
-    pub(super) fn roles(&self) -> BTreeMap<Address, Role> {
-        let role_of_senders = match self.deployers {
-            None => Role::Deployer,
-            Some(_) => Role::Sender,
+    pub(super) fn roles(&self) -> BTreeMap<Address, AccountRole> {
+        let role_of_senders = match self.deployer_allow_list {
+            None => AccountRole::Deployer,
+            Some(_) => AccountRole::Sender,
         };
         let everybody = BTreeSet::from([Address::ZERO]);
 
         // The roles are in ascending order, so an account on several lists gets the highest.
         let mut roles = BTreeMap::new();
         for (accounts, role) in [
-            (self.senders.as_ref().or(Some(&everybody)), role_of_senders),
-            (self.deployers.as_ref(), Role::Deployer),
-            (Some(&self.administrators), Role::Administrator),
+            (
+                self.sender_allow_list.as_ref().or(Some(&everybody)),
+                role_of_senders,
+            ),
+            (self.deployer_allow_list.as_ref(), AccountRole::Deployer),
+            (Some(&self.administrators), AccountRole::Administrator),
         ] {
             roles.extend(
                 accounts

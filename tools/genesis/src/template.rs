@@ -9,7 +9,7 @@ use std::{
 use anyhow::Context;
 use axolotl_client::{
     options,
-    output::{self, Usage},
+    output::{self, UsageError},
     wallet::store::create_exclusive,
 };
 use axolotl_common::{
@@ -22,7 +22,7 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::{
-    OfflineArgs, ParameterArgs, PermissionArgs, Rule,
+    OfflineArgs, ParameterArgs, PermissionArgs, QuorumRuleArg,
     alloc::{AllocArgs, alloc},
     now, parameters, warn_of,
 };
@@ -39,13 +39,13 @@ pub struct TemplateArgs {
     #[arg(long, default_value = "1gwei", value_name = "AMOUNT")]
     base_fee_floor: Amount,
     /// Pause after a block at light load; it shrinks as the load grows [default: 250ms].
-    #[arg(long, value_parser = options::time, value_name = "TIME")]
+    #[arg(long, value_parser = options::parse_duration, value_name = "TIME")]
     batch_timeout: Option<Duration>,
     /// Fixed minimum interval between blocks, instead of --batch-timeout. It limits throughput.
-    #[arg(long, conflicts_with = "batch_timeout", value_parser = options::time, value_name = "TIME")]
+    #[arg(long, conflicts_with = "batch_timeout", value_parser = options::parse_duration, value_name = "TIME")]
     min_block_interval: Option<Duration>,
     /// Interval between empty blocks. Above 1m it delays the recovery of a lost quorum, which waits for three intervals.
-    #[arg(long, default_value = "5s", value_parser = options::time, value_name = "TIME")]
+    #[arg(long, default_value = "5s", value_parser = options::parse_duration, value_name = "TIME")]
     empty_block_interval: Duration,
     /// Block gas limit. By default what a round has time to execute: 17 Mgas/s for 1.2 s.
     #[arg(long, default_value_t = DEFAULT_GAS_LIMIT, value_name = "GAS", value_parser = user_file::value::number)]
@@ -56,7 +56,7 @@ pub struct TemplateArgs {
     /// Quorum rule: `byzantine` tolerates fewer than a third of the validators being malicious, `majority` tolerates
     /// only crashes.
     #[arg(long, default_value = "byzantine", value_name = "RULE")]
-    quorum: Rule,
+    quorum: QuorumRuleArg,
     /// Accept transactions without a chain ID (pre-EIP-155), which tools use for keyless deployment at the same address
     /// on every chain, such as the CREATE2 deployer 0x4e59b44847b379578588920cA78FbF26c0B4956C. Anyone can replay such
     /// a transaction from another chain. Always on with --dev.
@@ -86,7 +86,7 @@ pub(super) fn run(mut args: TemplateArgs) -> anyhow::Result<()> {
     let template = template(&args, chain_id)?;
     let text = format!("{template:#}\n");
     let checked = TemplateFile::read(&text, now()).and_then(|file| file.for_new_chain());
-    let warnings = checked.map_err(|error| Usage(error.to_string()))?;
+    let warnings = checked.map_err(|error| UsageError(error.to_string()))?;
 
     match &args.out {
         None => output::print(&text)?,
@@ -108,7 +108,7 @@ pub(super) fn run(mut args: TemplateArgs) -> anyhow::Result<()> {
 /// Builds the template that the arguments describe.
 fn template(args: &TemplateArgs, chain_id: u64) -> anyhow::Result<Value> {
     let floor = u64::try_from(args.base_fee_floor.0)
-        .map_err(|_| Usage("--base-fee-floor: not below 2^64 wei".to_owned()))?;
+        .map_err(|_| UsageError("--base-fee-floor: not below 2^64 wei".to_owned()))?;
     let mut config = chain_config(chain_id);
     config["osakaTime"] = args.osaka_time.into();
 
@@ -154,7 +154,7 @@ fn template(args: &TemplateArgs, chain_id: u64) -> anyhow::Result<Value> {
         "axolotl": axolotl,
     });
     for given in args.parameters.assignments(&args.alloc.wallet)? {
-        parameters::set(&mut template, given.field, given.value);
+        parameters::set(&mut template, given.field_path, given.value);
     }
     Ok(template)
 }
@@ -164,7 +164,7 @@ fn ask(args: &mut TemplateArgs) -> anyhow::Result<u64> {
     let input = io::stdin();
     if !input.is_terminal() {
         let why = "--chain-id is missing: choose an id that no public chain uses, such as 4242";
-        return Err(Usage(why.to_owned()).into());
+        return Err(UsageError(why.to_owned()).into());
     }
     read_answers(args, input.lock().lines())
 }
@@ -182,7 +182,7 @@ fn read_answers(
 
     let id = answer("Chain id, a number that no public chain has, such as 4242:")?;
     let id = user_file::value::number(&id)
-        .map_err(|_| Usage(format!("{id:?} is not a valid chain id")))?;
+        .map_err(|_| UsageError(format!("{id:?} is not a valid chain id")))?;
 
     let needs_accounts = args.alloc.fund.is_empty() && !args.alloc.dev;
     if needs_accounts {

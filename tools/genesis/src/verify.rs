@@ -18,7 +18,7 @@ use alloy_primitives::{B256, U64};
 use anyhow::{Context, ensure};
 use axolotl_client::{
     options::{EndpointArgs, OutputArgs},
-    output::{self, Usage},
+    output::{self, UsageError},
     table,
 };
 use axolotl_old_chain::ChainCopy;
@@ -29,11 +29,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use self::{
-    comparison::{Compared, Comparison, Difference},
-    sample::Sample,
+    comparison::{ChainComparison, ComparedCounts, RpcAnswerDifference},
+    sample::RandomSample,
 };
 use crate::import::{
-    begin, for_each_key,
+    begin_progress_step, for_each_key,
     old_node::{ConnectionArgs, OldNode},
 };
 
@@ -72,14 +72,14 @@ pub struct VerifyArgs {
 
 /// The block that the new chain continues.
 #[derive(Clone, Copy, Debug, Serialize)]
-struct LastBlock {
+struct LastOldBlock {
     number: u64,
     hash: B256,
 }
 
 /// A copy that was verified.
 #[derive(Debug, Serialize)]
-struct VerifiedCopy {
+struct VerifiedHistoryCopy {
     first_block: u64,
     last_block: u64,
     transactions: u64,
@@ -87,10 +87,10 @@ struct VerifiedCopy {
 
 #[derive(Debug, Serialize)]
 struct VerificationReport {
-    old_head: LastBlock,
-    history: Option<VerifiedCopy>,
-    compared: Option<Compared>,
-    differences: Vec<Difference>,
+    old_head: LastOldBlock,
+    history: Option<VerifiedHistoryCopy>,
+    compared: Option<ComparedCounts>,
+    differences: Vec<RpcAnswerDifference>,
     /// What could not be compared.
     warnings: Vec<String>,
 }
@@ -118,7 +118,7 @@ pub(super) fn run(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
 fn verify(args: &VerifyArgs, progress: &ProgressBar) -> anyhow::Result<VerificationReport> {
     ensure!(
         (1..=MAX_SAMPLES).contains(&args.samples),
-        Usage(format!("--samples: expected 1 to {MAX_SAMPLES}"))
+        UsageError(format!("--samples: expected 1 to {MAX_SAMPLES}"))
     );
     let samples = args.samples as usize;
 
@@ -141,7 +141,7 @@ fn verify(args: &VerifyArgs, progress: &ProgressBar) -> anyhow::Result<Verificat
         differences: Vec::new(),
         warnings: Vec::new(),
     };
-    let mut busy_heights = Sample::new(samples);
+    let mut busy_heights = RandomSample::new(samples);
     if let Some(directory) = &args.history {
         let verified = verify_copy(directory, report.old_head, &mut busy_heights, progress);
         report.history =
@@ -149,7 +149,7 @@ fn verify(args: &VerifyArgs, progress: &ProgressBar) -> anyhow::Result<Verificat
     }
 
     if let Some(old) = &old {
-        let mut comparison = Comparison::new(old, &new, report.old_head, samples, progress)?;
+        let mut comparison = ChainComparison::new(old, &new, report.old_head, samples, progress)?;
         if let Some(template) = &args.genesis {
             for_each_key(template, progress, |address, slot| {
                 comparison.offer_key(address, slot);
@@ -158,7 +158,7 @@ fn verify(args: &VerifyArgs, progress: &ProgressBar) -> anyhow::Result<Verificat
         comparison.compare_history(args.history.is_some().then_some(busy_heights))?;
         comparison.compare_state()?;
 
-        report.compared = Some(comparison.compared);
+        report.compared = Some(comparison.compared_counts);
         report.differences = comparison.differences;
         report.warnings = comparison.warnings;
     }
@@ -166,7 +166,7 @@ fn verify(args: &VerifyArgs, progress: &ProgressBar) -> anyhow::Result<Verificat
 }
 
 /// Returns the parent of the new chain's genesis block, which is the last block of the old chain.
-fn last_old_block(new: &OldNode) -> anyhow::Result<LastBlock> {
+fn last_old_block(new: &OldNode) -> anyhow::Result<LastOldBlock> {
     #[derive(Deserialize)]
     #[serde(rename_all = "camelCase")]
     struct Genesis {
@@ -180,7 +180,7 @@ fn last_old_block(new: &OldNode) -> anyhow::Result<LastBlock> {
         "the chain at --rpc begins at block 0, so it continues no other; name the new chain, imported with its heights",
     )?;
     let genesis: Genesis = new.get("eth_getBlockByNumber", &json!([U64::from(origin), false]))?;
-    Ok(LastBlock {
+    Ok(LastOldBlock {
         number,
         hash: genesis.parent_hash,
     })
@@ -189,10 +189,10 @@ fn last_old_block(new: &OldNode) -> anyhow::Result<LastBlock> {
 /// Verifies a copy, and offers the heights of its blocks with transactions to `busy_heights`.
 fn verify_copy(
     directory: &Path,
-    last: LastBlock,
-    busy_heights: &mut Sample<u64>,
+    last: LastOldBlock,
+    busy_heights: &mut RandomSample<u64>,
     progress: &ProgressBar,
-) -> anyhow::Result<VerifiedCopy> {
+) -> anyhow::Result<VerifiedHistoryCopy> {
     let copy = ChainCopy::open(directory)?;
     let found = copy.hash_at(last.number).context(
         "cannot read the block that the chain continues; if the copy is a rehearsal's, import again with --history",
@@ -205,7 +205,7 @@ fn verify_copy(
     );
 
     let heights = copy.heights().unwrap_or(0..=0);
-    begin(
+    begin_progress_step(
         progress,
         "verifying the copy",
         heights.end() - heights.start() + 1,
@@ -219,7 +219,7 @@ fn verify_copy(
         progress.inc(1);
     })?;
 
-    Ok(VerifiedCopy {
+    Ok(VerifiedHistoryCopy {
         first_block: *heights.start(),
         last_block: last.number,
         transactions,
@@ -228,7 +228,7 @@ fn verify_copy(
 
 impl fmt::Display for VerificationReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let LastBlock { number, hash } = self.old_head;
+        let LastOldBlock { number, hash } = self.old_head;
         let mut facts = vec![("Last old block", format!("{number} ({hash})"))];
         if let Some(copy) = &self.history {
             let text = format!(
@@ -241,7 +241,7 @@ impl fmt::Display for VerificationReport {
             facts.push(("Compared", compared.to_string()));
             facts.push(("Differences", self.differences.len().to_string()));
         }
-        f.write_str(&table::facts(&facts))?;
+        f.write_str(&table::key_value_lines(&facts))?;
 
         for difference in self.differences.iter().take(MAX_LISTED_DIFFERENCES) {
             write!(f, "\n{difference}")?;

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use anyhow::{Context, ensure};
-use axolotl_client::{json_rpc::JsonRpc, options::OutputArgs, output};
+use axolotl_client::{json_rpc::JsonRpcClient, options::OutputArgs, output};
 use axolotl_common::{
     Appointment, ApprovableDecision, PublicKey, ValidatorSet,
     authority::{AppointmentFile, MAX_GENERATION_STEP},
@@ -17,13 +17,13 @@ use serde_json::json;
 use super::{Approver, RecordsArgs, history, read_decision, write_decision};
 
 /// An appointment that is being signed.
-pub(crate) struct Nomination<'a> {
+pub(crate) struct AppointmentDraft<'a> {
     path: &'a Path,
     file: AppointmentFile,
     approver: &'a Approver,
 }
 
-impl<'a> Nomination<'a> {
+impl<'a> AppointmentDraft<'a> {
     /// Opens the file that earlier signers wrote, or starts a new appointment. If a new appointment
     /// has no `generation`, [`Self::sign_as_owner`] assigns the next one.
     pub(crate) fn open(
@@ -74,7 +74,7 @@ impl<'a> Nomination<'a> {
     /// records are then stored in the file.
     pub(crate) async fn sign_as_owner(
         &mut self,
-        node: impl FnOnce() -> anyhow::Result<JsonRpc>,
+        node: impl FnOnce() -> anyhow::Result<JsonRpcClient>,
         signing_log: &RecordsArgs,
     ) -> anyhow::Result<()> {
         if self.file.records_since_genesis.is_none() {
@@ -89,7 +89,7 @@ impl<'a> Nomination<'a> {
         }
 
         let set = self.validators()?;
-        let key = &self.approver.key;
+        let key = &self.approver.signing_key;
         let (owners, charter) = set.ownership().zip(set.charter()).context(
             "this chain has no owners with a charter, so only offline keys can appoint a registry; see docs/consortium.md")?;
         ensure!(
@@ -128,7 +128,7 @@ impl<'a> Nomination<'a> {
         signing_log: &RecordsArgs,
     ) -> anyhow::Result<()> {
         let chain = &self.approver.spec.chain;
-        let key = &self.approver.key;
+        let key = &self.approver.signing_key;
 
         signing_log.reserve_generation(key.path(), chain, &self.file.appointment)?;
         key.approve(chain, &decision, &mut self.file.appointment.approvals)

@@ -4,12 +4,12 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::ensure;
 use axolotl_client::{
-    json_rpc::{JsonRpc, RpcError},
+    json_rpc::{JsonRpcClient, RpcError},
     options::{OutputArgs, RpcArgs, advise},
     output, table,
 };
 use axolotl_common::{Epoch, registry_api::PastEpochChange, text::printable};
-use axolotl_settings::Sources;
+use axolotl_settings::SettingSources;
 use clap::Args;
 use serde_json::json;
 
@@ -25,12 +25,15 @@ pub struct HistoryArgs {
 }
 
 /// Returns one page of the changes after an epoch.
-pub(super) async fn page(node: &JsonRpc, after: Epoch) -> Result<Vec<PastEpochChange>, RpcError> {
+pub(super) async fn page(
+    node: &JsonRpcClient,
+    after: Epoch,
+) -> Result<Vec<PastEpochChange>, RpcError> {
     node.get("axolotl_getEpochRecords", json!([after])).await
 }
 
 /// Returns all changes since the genesis.
-pub(super) async fn fetch(node: &JsonRpc) -> anyhow::Result<Vec<PastEpochChange>> {
+pub(super) async fn fetch(node: &JsonRpcClient) -> anyhow::Result<Vec<PastEpochChange>> {
     let mut changes: Vec<PastEpochChange> = Vec::new();
     loop {
         let last_epoch = changes.last().map_or(Epoch(0), |last| last.epoch);
@@ -47,7 +50,7 @@ pub(super) async fn fetch(node: &JsonRpc) -> anyhow::Result<Vec<PastEpochChange>
             ensure!(
                 follows_last,
                 "{} lacks the record before epoch {}; ask another node with --rpc",
-                node.name(),
+                node.redacted_url(),
                 change.epoch
             );
             changes.push(change);
@@ -55,7 +58,7 @@ pub(super) async fn fetch(node: &JsonRpc) -> anyhow::Result<Vec<PastEpochChange>
     }
 }
 
-pub(crate) async fn run(args: &HistoryArgs, sources: &Sources) -> anyhow::Result<()> {
+pub(crate) async fn run(args: &HistoryArgs, sources: &SettingSources) -> anyhow::Result<()> {
     let changes = fetch(&locate::rpc(&args.rpc, sources)?).await?;
     if args.output.json {
         return output::print_json(&changes);

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow};
 use axolotl_common::{ApprovableDecision, Approval, ChainRef, PublicKey, Signature};
-use axolotl_registry::signing::{AuthorityKey, SigningCommand, SigningFault};
+use axolotl_registry::signing::{AuthorityKeyLocation, SigningCommand, SigningFault};
 use clap::Args;
 
 use super::read_key;
@@ -53,8 +53,10 @@ impl KeyArgs {
             .or(self.key.clone())
             .context("specify --key")?;
         let key = match self.public_key {
-            Some(public) => AuthorityKey::Outside(SigningCommand::new(path.clone(), public)),
-            None => AuthorityKey::Here(read_key(&path)?),
+            Some(public) => {
+                AuthorityKeyLocation::Outside(SigningCommand::new(path.clone(), public))
+            }
+            None => AuthorityKeyLocation::Here(read_key(&path)?),
         };
         Ok(SigningKey { key, path })
     }
@@ -62,7 +64,7 @@ impl KeyArgs {
 
 /// A key that is ready to sign.
 pub(crate) struct SigningKey {
-    key: AuthorityKey,
+    key: AuthorityKeyLocation,
     path: PathBuf,
 }
 
@@ -78,14 +80,16 @@ impl SigningKey {
 
     pub(crate) async fn sign(&self, message: &[u8]) -> anyhow::Result<Signature> {
         match &self.key {
-            AuthorityKey::Here(key) => Ok(key.sign(message)),
-            AuthorityKey::Outside(command) => command.sign(message).await.map_err(|fault| {
-                anyhow!(
-                    "--key-command {}: {}",
-                    self.path.display(),
-                    describe_fault(fault)
-                )
-            }),
+            AuthorityKeyLocation::Here(key) => Ok(key.sign(message)),
+            AuthorityKeyLocation::Outside(command) => {
+                command.sign(message).await.map_err(|fault| {
+                    anyhow!(
+                        "--key-command {}: {}",
+                        self.path.display(),
+                        describe_fault(fault)
+                    )
+                })
+            }
         }
     }
 

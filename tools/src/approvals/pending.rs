@@ -7,7 +7,7 @@ use std::{
 
 use anyhow::{Context, bail, ensure};
 use axolotl_client::{
-    json_rpc::{JsonRpc, RpcError},
+    json_rpc::{JsonRpcClient, RpcError},
     options::{RpcArgs, advise},
 };
 use axolotl_common::{
@@ -17,12 +17,12 @@ use axolotl_common::{
     registry_api::{NodeSelfStatus, PastEpochChange, PendingRecordReport},
 };
 use axolotl_jsonrpc::error::ErrorKind;
-use axolotl_settings::Sources;
+use axolotl_settings::SettingSources;
 use clap::Args;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::{Reviewed, SigningKey, history, read_decision, write_decision};
+use super::{SigningKey, VerifiedChange, history, read_decision, write_decision};
 use crate::locate;
 
 /// How long a node may take to show an approval. Behind a gateway, the answer may come from another
@@ -41,22 +41,22 @@ pub struct PendingArgs {
 }
 
 impl PendingArgs {
-    pub(crate) fn open(&self, sources: &Sources) -> anyhow::Result<Pending> {
+    pub(crate) fn open(&self, sources: &SettingSources) -> anyhow::Result<PendingRecordSource> {
         Ok(match &self.file {
-            Some(file) => Pending::File(file.clone()),
-            None => Pending::Node(locate::rpc(&self.rpc, sources)?),
+            Some(file) => PendingRecordSource::File(file.clone()),
+            None => PendingRecordSource::Node(locate::rpc(&self.rpc, sources)?),
         })
     }
 }
 
 /// Where the pending records are read from, and where their approvals go.
-pub(crate) enum Pending {
-    Node(JsonRpc),
+pub(crate) enum PendingRecordSource {
+    Node(JsonRpcClient),
     File(PathBuf),
 }
 
-impl Pending {
-    pub(crate) async fn changes(&self) -> anyhow::Result<Vec<Reviewed>> {
+impl PendingRecordSource {
+    pub(crate) async fn changes(&self) -> anyhow::Result<Vec<VerifiedChange>> {
         match self {
             Self::Node(node) => at_node(node).await,
             Self::File(file) => in_file(file),
@@ -66,7 +66,7 @@ impl Pending {
     /// Approves a record. Returns the approval, and a sentence on what happens next.
     pub(crate) async fn approve(
         &self,
-        change: &Reviewed,
+        change: &VerifiedChange,
         key: &SigningKey,
     ) -> anyhow::Result<(Approval, String)> {
         let hash = change.report.record_hash;
@@ -103,30 +103,33 @@ impl Pending {
     }
 }
 
-async fn at_node(node: &JsonRpc) -> anyhow::Result<Vec<Reviewed>> {
+async fn at_node(node: &JsonRpcClient) -> anyhow::Result<Vec<VerifiedChange>> {
     let status: NodeSelfStatus = match node.get("axolotl_status", json!([true])).await {
         Err(RpcError::Refused { code, .. }) if code == ErrorKind::InvalidParams as i64 => bail!(
             "{} runs an older release, which does not show its records; ask an upgraded node with --rpc, or use that release's program",
-            node.name()
+            node.redacted_url()
         ),
         status => status.map_err(advise)?,
     };
     status
         .pending_records
         .into_iter()
-        .map(Reviewed::try_from)
+        .map(VerifiedChange::try_from)
         .collect()
 }
 
-fn in_file(file: &Path) -> anyhow::Result<Vec<Reviewed>> {
+fn in_file(file: &Path) -> anyhow::Result<Vec<VerifiedChange>> {
     let reports: Option<Vec<PendingRecordReport>> =
         read_decision(file).context("expected the output of `changes --json`")?;
     let reports = reports.with_context(|| format!("{}: there is no such file", file.display()))?;
-    reports.into_iter().map(Reviewed::try_from).collect()
+    reports.into_iter().map(VerifiedChange::try_from).collect()
 }
 
 /// Passes the approvals in a file to a node. Returns each record with a sentence on its state.
-pub(crate) async fn submit(node: &JsonRpc, file: &Path) -> anyhow::Result<Vec<(Hash, String)>> {
+pub(crate) async fn submit(
+    node: &JsonRpcClient,
+    file: &Path,
+) -> anyhow::Result<Vec<(Hash, String)>> {
     let mut states = Vec::new();
     for change in in_file(file)?
         .iter()
@@ -145,7 +148,7 @@ pub(crate) async fn submit(node: &JsonRpc, file: &Path) -> anyhow::Result<Vec<(H
 
 /// Returns whether a later record carried or voided a change. Every record does, except that a
 /// motion stays valid across records that keep its governance.
-fn settles(later: &PastEpochChange, change: &Reviewed) -> bool {
+fn settles(later: &PastEpochChange, change: &VerifiedChange) -> bool {
     let ownership = later.signed_record.record.ownership.as_deref();
     let link = ownership.and_then(|ownership| ownership.governance.as_ref());
     let is_motion = change.review.signed_record.record.motion().is_some();
@@ -156,8 +159,8 @@ fn settles(later: &PastEpochChange, change: &Reviewed) -> bool {
 /// Sends approvals, and waits until the node shows them or the record is final. Returns a sentence
 /// on the record's state.
 async fn deliver(
-    node: &JsonRpc,
-    change: &Reviewed,
+    node: &JsonRpcClient,
+    change: &VerifiedChange,
     approvals: &[Approval],
 ) -> anyhow::Result<String> {
     let record = change.report.record_hash;
@@ -220,7 +223,7 @@ async fn deliver(
         ensure!(
             Instant::now() < deadline,
             "record {record}: {} did not take the approval; the record was withdrawn or has expired, or the key has no say in it",
-            node.name()
+            node.redacted_url()
         );
     }
 }

@@ -12,7 +12,7 @@ use std::{
 
 use anyhow::{Context, bail};
 use axolotl_common::{Appointment, ChainRef, Epoch, Hash};
-use axolotl_files::{create_private_dir, read_if_there, write_atomic};
+use axolotl_files::{create_private_dir, read_if_exists, write_atomic};
 use clap::Args;
 
 /// The size limit of an entry's file, which holds a hash or a public key.
@@ -88,7 +88,7 @@ impl RecordsArgs {
         let _lock = lock.with_context(unwritable)?;
 
         let path = dir.join(entry);
-        match read_if_there(&path, MAX_ENTRY_BYTES)? {
+        match read_if_exists(&path, MAX_ENTRY_BYTES)? {
             Some(reserved) => Ok((reserved != value.as_bytes()).then_some(path)),
             None => {
                 write_atomic(&path, value.as_bytes())?;

@@ -24,7 +24,7 @@ const MOTION_NOTE: &str = "The nodes above are those of today. Your approval sta
 
 /// A change whose report matches its record. Its JSON can be parsed as a [`PendingRecordReport`].
 #[derive(Debug, Serialize)]
-pub(crate) struct Reviewed {
+pub(crate) struct VerifiedChange {
     #[serde(flatten)]
     pub(crate) report: PendingRecordReport,
     pub(crate) approved_by: Vec<String>,
@@ -38,7 +38,7 @@ pub(crate) struct Reviewed {
     old_validators: ValidatorSet,
 }
 
-impl TryFrom<PendingRecordReport> for Reviewed {
+impl TryFrom<PendingRecordReport> for VerifiedChange {
     type Error = anyhow::Error;
 
     fn try_from(claimed: PendingRecordReport) -> anyhow::Result<Self> {
@@ -79,7 +79,7 @@ impl TryFrom<PendingRecordReport> for Reviewed {
     }
 }
 
-impl Reviewed {
+impl VerifiedChange {
     fn record(&self) -> &EpochRecord {
         &self.review.signed_record.record
     }
@@ -159,7 +159,7 @@ impl Reviewed {
                     format!("{} {}", member.node_id, member.public_key),
                 )
             }));
-            return table::facts(&facts);
+            return table::key_value_lines(&facts);
         }
 
         let seat = |seat: &SeatReport| {
@@ -172,7 +172,7 @@ impl Reviewed {
         };
         let seats: Vec<_> = report.resulting_seats.iter().map(seat).collect();
         let mut sections = vec![
-            table::facts(&facts),
+            table::key_value_lines(&facts),
             self.owners_table(),
             table::render(["SEAT OF", "NODE", "NODE KEY"], &seats, false),
         ];

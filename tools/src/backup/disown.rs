@@ -12,12 +12,12 @@ use axolotl_common::{
     Epoch,
     registry_api::{DisownTimelineRequest, Notice},
 };
-use axolotl_settings::Sources;
+use axolotl_settings::SettingSources;
 use clap::Args;
 use reqwest::Method;
 use serde_json::json;
 
-use super::{ChainArgs, Purpose, stored::MAX_BLOCK_WAIT};
+use super::{ChainArgs, ChainSearchPurpose, stored::MAX_BLOCK_WAIT};
 use crate::{approvals::read_approvals, operate::ask};
 
 /// How long to wait for the archiver. It polls the registry every few seconds, and then watches the
@@ -44,11 +44,11 @@ pub(super) struct DisownArgs {
 }
 
 /// Passes the decision to the registry, and waits until the archiver has stored or refused it.
-pub(super) async fn run(args: &DisownArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(args: &DisownArgs, sources: &SettingSources) -> anyhow::Result<ExitCode> {
     let approvals = read_approvals(args.approvals.as_deref())?;
     let registry = args
         .chain
-        .operator(&args.chain.find(sources, Purpose::Backup)?)?;
+        .operator(&args.chain.find(sources, ChainSearchPurpose::Backup)?)?;
     let timeline = Epoch(args.timeline);
 
     if !args.accept_data_loss {

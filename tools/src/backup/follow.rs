@@ -12,7 +12,7 @@ use std::{
 
 use anyhow::{Context, bail, ensure};
 use axolotl_archive::{
-    ArchiveError, Base, Catalog, SegmentWriter, TimelineId, WriteError, compare,
+    ArchiveCatalog, ArchiveError, Base, SegmentWriteError, SegmentWriter, TimelineId, compare,
 };
 use axolotl_chain::{BlockFeedFrame, ChainEndSummary, HistoryVerifier, TimelineAncestry};
 use axolotl_client::{output, registry::RegistryClient};
@@ -28,11 +28,11 @@ use tokio::{
 };
 
 use super::{
-    Job, RETRY_INTERVAL,
-    history::Restorer,
+    BackupJob, RETRY_INTERVAL,
+    history::MissingBlocksRestorer,
     packing, repair, scrub,
-    session::{Disowned, Session},
-    single::detached,
+    session::{ArchiveSession, TimelineDisowned},
+    single::run_detached,
     source,
     stored::lost_packs_advice,
 };
@@ -65,8 +65,8 @@ const MAX_BACKOFF: Duration = Duration::from_secs(3);
 /// An archive from which the chain can be restored, given the registry's backup.
 #[derive(Clone)]
 struct RestorableArchive {
-    session: Arc<Session>,
-    line: TimelineAncestry,
+    session: Arc<ArchiveSession>,
+    ancestry: TimelineAncestry,
     newest_base: Base,
 }
 
@@ -74,21 +74,21 @@ struct RestorableArchive {
 #[derive(Clone, Default)]
 struct ArchiverState {
     /// While this is `None`, the other threads wait for the block thread to find where to continue.
-    restorable: Option<RestorableArchive>,
+    restorable_archive: Option<RestorableArchive>,
     /// The last archive that was not ahead of the site. Blocks that the nodes lack are read from
     /// it.
-    history_source: Option<Arc<Session>>,
+    missing_blocks_source: Option<Arc<ArchiveSession>>,
     /// The chain's timelines, once a node has reported them.
-    timelines: Option<TimelineAncestry>,
+    chain_ancestry: Option<TimelineAncestry>,
     /// The chain's own timeline, while the archive has it marked as disowned.
     disowned_timeline: Option<TimelineId>,
     last_stored_height: Height,
     /// The last stored block, until the reporting thread takes it.
     unreported_block: Option<ArchivedBlock>,
     /// Why no blocks are archived.
-    block_failure: Option<String>,
+    block_archiving_failure: Option<String>,
     /// Whether `block_failure` leaves nothing to restore.
-    is_total_loss: bool,
+    is_nothing_restorable: bool,
     /// Whether the registry's backup should be stored by now, so that the scrub may expect it.
     has_tried_registry_backup: bool,
     /// When retention last ran because the storage refused a write.
@@ -96,15 +96,15 @@ struct ArchiverState {
     /// After each pass of the scrub, the packs are listed again.
     finished_scrub_passes: u64,
     /// The lowest block that a restore brings back, once that is known.
-    oldest_block: Option<Height>,
+    oldest_restorable_height: Option<Height>,
     /// The blocks whose packs are gone.
-    lost_packs: BlockRanges,
+    blocks_of_lost_packs: BlockRanges,
     /// Why no packs are written.
-    pack_failure: Option<String>,
+    packing_failure: Option<String>,
 }
 
 struct Archiver {
-    job: Arc<Job>,
+    job: Arc<BackupJob>,
     state: watch::Sender<ArchiverState>,
 }
 
@@ -113,34 +113,34 @@ struct Archiver {
 /// # Errors
 /// When the first attempt meets a mistake that only a person can correct, unless the registry
 /// supervises this process.
-pub(super) async fn run(job: Arc<Job>) -> anyhow::Result<()> {
+pub(super) async fn run(job: Arc<BackupJob>) -> anyhow::Result<()> {
     let archiver = Arc::new(Archiver {
         job,
         state: watch::Sender::default(),
     });
     let [blocks, bases, packs, scrubs, reports, history] = [(); 6].map(|()| Arc::clone(&archiver));
     tokio::select! {
-        ended = detached(move || Handle::current().block_on(blocks.keep_blocks())) => ended,
-        ended = detached(move || Handle::current().block_on(bases.keep_bases())) => ended,
-        ended = detached(move || Handle::current().block_on(packs.keep_packing())) => ended,
-        ended = detached(move || Handle::current().block_on(scrubs.keep_scrubbing())) => ended,
-        ended = detached(move || Handle::current().block_on(reports.keep_reporting())) => ended,
-        ended = detached(move || Handle::current().block_on(history.keep_restoring())) => ended,
+        ended = run_detached(move || Handle::current().block_on(blocks.keep_blocks())) => ended,
+        ended = run_detached(move || Handle::current().block_on(bases.keep_bases())) => ended,
+        ended = run_detached(move || Handle::current().block_on(packs.keep_packing())) => ended,
+        ended = run_detached(move || Handle::current().block_on(scrubs.keep_scrubbing())) => ended,
+        ended = run_detached(move || Handle::current().block_on(reports.keep_reporting())) => ended,
+        ended = run_detached(move || Handle::current().block_on(history.keep_restoring())) => ended,
     }
 }
 
 /// The packing thread's listing of the archive. A new base or a pass of the scrub makes it stale.
-struct CachedListing {
+struct CachedArchiveListing {
     newest_base_id: String,
     finished_scrub_passes: u64,
     listed_at: Instant,
-    catalog: Catalog,
+    catalog: ArchiveCatalog,
 }
 
 /// What the block thread keeps from one stream to the next.
 #[derive(Default)]
-struct StreamState {
-    session: Option<Arc<Session>>,
+struct BlockStreamState {
+    session: Option<Arc<ArchiveSession>>,
     writer: Option<SegmentWriter>,
     /// When this session last needed a base in order to continue.
     last_base_taken_at: Option<Instant>,
@@ -149,17 +149,17 @@ struct StreamState {
     /// The node of the last stream, if that stream failed. It is tried last.
     last_failed_node: Option<NodeId>,
     /// The last session, even if it has ended.
-    last_opened_session: Option<Arc<Session>>,
+    last_opened_session: Option<Arc<ArchiveSession>>,
 }
 
-impl StreamState {
+impl BlockStreamState {
     /// Starts a session. If it is on the same archive as the last one, it keeps the scrub's
     /// findings: reopening an archive must not hide its damage.
-    fn open(&mut self, mut session: Session) -> Arc<Session> {
+    fn open(&mut self, mut session: ArchiveSession) -> Arc<ArchiveSession> {
         if let Some(last) = self.last_opened_session.take()
             && last.archive.fingerprint() == session.archive.fingerprint()
         {
-            session.findings = Arc::clone(&last.findings);
+            session.scrub_findings = Arc::clone(&last.scrub_findings);
         }
 
         let session = Arc::new(session);
@@ -178,7 +178,7 @@ impl StreamState {
 impl Archiver {
     /// Archives new blocks for ever, and backs off after each failed stream.
     async fn keep_blocks(&self) -> anyhow::Result<()> {
-        let mut stream_state = StreamState::default();
+        let mut stream_state = BlockStreamState::default();
         let started = Instant::now();
 
         // An archiver that was started by hand exits at once on a mistake that no retry corrects.
@@ -186,7 +186,8 @@ impl Archiver {
             match self.job.session().await {
                 Err(error) if error.downcast_ref().is_some_and(ArchiveError::is_transient) => {}
                 opened => {
-                    stream_state.open(opened.with_context(|| self.job.url.to_string())?);
+                    stream_state
+                        .open(opened.with_context(|| self.job.destination_url.to_string())?);
                 }
             }
         }
@@ -197,7 +198,7 @@ impl Archiver {
                 continue;
             };
             let archive_error = match error.downcast_ref() {
-                Some(WriteError::Archive(error)) => Some(error),
+                Some(SegmentWriteError::Archive(error)) => Some(error),
                 _ => error.downcast_ref(),
             };
 
@@ -220,17 +221,23 @@ impl Archiver {
                 // This site may be an old copy. Clearing `restorable` stops every thread from
                 // writing, so the archive gets no base or registry backup from the site either.
                 stream_state.writer = None;
-                self.state.send_modify(|state| state.restorable = None);
+                self.state
+                    .send_modify(|state| state.restorable_archive = None);
             }
             if archive_error.is_some_and(|error| !error.is_transient()) {
                 // Start a new session: the credentials may have been renewed, or the archive
                 // replaced.
                 stream_state.close();
                 stream_state.last_base_taken_at = None;
-                self.state.send_modify(|state| state.restorable = None);
+                self.state
+                    .send_modify(|state| state.restorable_archive = None);
             }
 
-            let mut failure = format!("{}: {}", self.job.url, error_chain(error.as_ref()));
+            let mut failure = format!(
+                "{}: {}",
+                self.job.destination_url,
+                error_chain(error.as_ref())
+            );
             if is_total_loss && matches!(archive_error, Some(ArchiveError::Missing { .. })) {
                 failure += MISSING_KEY_ADVICE;
             }
@@ -238,8 +245,8 @@ impl Archiver {
                 archive_error.is_some_and(|error| !matches!(error, ArchiveError::Ahead));
             if is_archive_at_fault || started.elapsed() > STARTUP_GRACE_PERIOD {
                 self.state.send_modify(|state| {
-                    state.block_failure = Some(failure);
-                    state.is_total_loss = is_total_loss;
+                    state.block_archiving_failure = Some(failure);
+                    state.is_nothing_restorable = is_total_loss;
                 });
             }
 
@@ -250,7 +257,7 @@ impl Archiver {
     }
 
     /// Archives one node's stream until it ends.
-    async fn stream(&self, stream_state: &mut StreamState) -> anyhow::Result<()> {
+    async fn stream(&self, stream_state: &mut BlockStreamState) -> anyhow::Result<()> {
         let session = match &stream_state.session {
             Some(session) => Arc::clone(session),
             None => stream_state.open(self.job.session().await?),
@@ -262,7 +269,8 @@ impl Archiver {
             .await
             .inspect_err(|_| stream_state.close())?;
         if is_site_old_copy {
-            self.state.send_modify(|state| state.restorable = None);
+            self.state
+                .send_modify(|state| state.restorable_archive = None);
             bail!(
                 "the archive has a later epoch or a later timeline than this site, so nothing is archived"
             );
@@ -271,13 +279,13 @@ impl Archiver {
         // Offer the archive's history before asking any node: the node's stream may fail because it
         // lacks a block that only the archive has.
         self.state
-            .send_modify(|state| state.history_source = Some(Arc::clone(&session)));
+            .send_modify(|state| state.missing_blocks_source = Some(Arc::clone(&session)));
 
         let mut nodes = source::nodes(&session.registry, &session.options)
             .await
             .inspect_err(|error| {
                 // The registry may come back with another address or token.
-                if !error.is::<source::NoSource>() {
+                if !error.is::<source::NoHealthySourceNode>() {
                     stream_state.close();
                 }
             })?;
@@ -295,7 +303,7 @@ impl Archiver {
         let reusable_writer = stream_state
             .writer
             .take()
-            .filter(|_| self.state.borrow().restorable.is_some());
+            .filter(|_| self.state.borrow().restorable_archive.is_some());
         let mut writer = match reusable_writer {
             Some(writer) => writer,
             None => {
@@ -325,9 +333,9 @@ impl Archiver {
         let flushed = writer.flush().map(drop);
 
         // On another timeline the writer is useless: the next stream must list the archive again.
-        let needs_listing = copied
-            .as_ref()
-            .is_err_and(|error| matches!(error.downcast_ref(), Some(WriteError::OtherTimeline)));
+        let needs_listing = copied.as_ref().is_err_and(|error| {
+            matches!(error.downcast_ref(), Some(SegmentWriteError::OtherTimeline))
+        });
         stream_state.writer = (!needs_listing).then_some(writer);
         flushed?;
 
@@ -339,7 +347,7 @@ impl Archiver {
     /// base first if the archive has nothing that can be continued.
     async fn resume(
         &self,
-        session: &Arc<Session>,
+        session: &Arc<ArchiveSession>,
         node: &NodeId,
         oldest_on_nodes: Height,
         last_base_taken_at: &mut Option<Instant>,
@@ -350,7 +358,7 @@ impl Archiver {
         let mut line = head.timelines.clone();
 
         compare(&session.archive, &head)?;
-        let mut catalog = session.archive.recent(&line)?;
+        let mut catalog = session.archive.recent_catalog(&line)?;
         check_number_is_free(&catalog, line.current().into())?;
         ensure!(
             session.watch().timeline() <= Some(line.current().into()),
@@ -358,7 +366,7 @@ impl Archiver {
         );
 
         self.state
-            .send_modify(|state| state.timelines = Some(line.clone()));
+            .send_modify(|state| state.chain_ancestry = Some(line.clone()));
         self.note_disowned(session, &line)?;
 
         let resumable_route = catalog.resume(&line, oldest_on_nodes);
@@ -383,20 +391,20 @@ impl Archiver {
             }
 
             self.state.send_modify(|state| {
-                state.restorable = None;
-                state.block_failure = None;
+                state.restorable_archive = None;
+                state.block_archiving_failure = None;
             });
             let base = self
                 .take_base(session)
                 .await
                 .inspect_err(|_| self.make_room(session, &line))?;
             *last_base_taken_at = Some(Instant::now());
-            session.retain(&base.holdings.chain_end.timelines);
+            session.apply_retention(&base.holdings.chain_end.timelines);
 
             // Prefer the base's timelines: unlike a stream, a base also shows a record that no
             // block carries yet.
             line.clone_from(&base.holdings.chain_end.timelines);
-            catalog.bases.push(base);
+            catalog.base_snapshots.push(base);
         }
 
         let (route, base) = catalog
@@ -405,11 +413,11 @@ impl Archiver {
             .context("no node has the blocks after the base snapshot")?;
         let restorable = RestorableArchive {
             session: Arc::clone(session),
-            line: line.clone(),
+            ancestry: line.clone(),
             newest_base: base.clone(),
         };
         self.state.send_modify(|state| {
-            state.restorable = Some(restorable);
+            state.restorable_archive = Some(restorable);
             state.last_stored_height = route.end();
         });
 
@@ -424,13 +432,13 @@ impl Archiver {
     /// Copies a node's blocks into segments until the stream ends. Resets `failures` on progress.
     async fn copy(
         &self,
-        session: &Session,
+        session: &ArchiveSession,
         node: &NodeId,
         from: Height,
         writer: &mut SegmentWriter,
         failures: &mut usize,
     ) -> anyhow::Result<()> {
-        let mut transfer = session.blocks(node, from).await?;
+        let mut transfer = session.open_block_stream(node, from).await?;
         let mut stream = transfer.reader(100);
         let mut next_flush_at = Instant::now() + SEGMENT_INTERVAL / 4;
         let mut is_idle = true;
@@ -452,11 +460,13 @@ impl Archiver {
                 let restorable = self
                     .state
                     .borrow()
-                    .restorable
+                    .restorable_archive
                     .clone()
                     .context("the archive has lost segments, which are copied again")?;
-                session.archive.check_foundation(&restorable.newest_base)?;
-                self.note_disowned(session, &restorable.line)?;
+                session
+                    .archive
+                    .check_required_objects(&restorable.newest_base)?;
+                self.note_disowned(session, &restorable.ancestry)?;
                 if session.report_end(self.archive_identity(session)).await? {
                     return Err(ArchiveError::Ahead.into());
                 }
@@ -476,7 +486,7 @@ impl Archiver {
                     self.state.send_modify(|state| {
                         state.last_stored_height = end.height;
                         state.unreported_block = Some(archived);
-                        state.block_failure = None;
+                        state.block_archiving_failure = None;
                     });
                 }
             }
@@ -500,10 +510,10 @@ impl Archiver {
     /// clients have receipts for them, and the other site may be the one to stop.
     fn note_disowned(
         &self,
-        session: &Session,
+        session: &ArchiveSession,
         line: &TimelineAncestry,
     ) -> Result<(), ArchiveError> {
-        let disowned = session.disowned(line)?;
+        let disowned = session.disowned_timeline(line)?;
         self.state
             .send_modify(|state| state.disowned_timeline = disowned);
         Ok(())
@@ -511,7 +521,7 @@ impl Archiver {
 
     /// Applies retention early if the storage refuses writes. Retention normally runs after the
     /// next base, which may never fit.
-    fn make_room(&self, session: &Session, line: &TimelineAncestry) {
+    fn make_room(&self, session: &ArchiveSession, line: &TimelineAncestry) {
         let is_due = self
             .state
             .borrow()
@@ -520,7 +530,7 @@ impl Archiver {
         if is_due && session.archive.has_refused_write() {
             self.state
                 .send_modify(|state| state.last_early_retention_at = Some(Instant::now()));
-            session.retain(line);
+            session.apply_retention(line);
         }
     }
 
@@ -529,10 +539,16 @@ impl Archiver {
         let mut states = self.state.subscribe();
         loop {
             let state = states
-                .wait_for(|state| state.restorable.is_some() && state.has_tried_registry_backup)
+                .wait_for(|state| {
+                    state.restorable_archive.is_some() && state.has_tried_registry_backup
+                })
                 .await?
                 .clone();
-            let RestorableArchive { session, line, .. } = state.restorable.expect("it was awaited");
+            let RestorableArchive {
+                session,
+                ancestry: line,
+                ..
+            } = state.restorable_archive.expect("it was awaited");
 
             let pause = scrub::pass(&session, &line, state.last_stored_height);
             self.state
@@ -543,7 +559,7 @@ impl Archiver {
             // meanwhile.
             let reopened = states.wait_for(|state| {
                 state
-                    .restorable
+                    .restorable_archive
                     .as_ref()
                     .is_some_and(|current| !Arc::ptr_eq(&current.session, &session))
             });
@@ -557,7 +573,7 @@ impl Archiver {
         let mut failing_since = None::<Instant>;
         loop {
             let ArchiverState {
-                restorable,
+                restorable_archive: restorable,
                 last_stored_height,
                 finished_scrub_passes,
                 ..
@@ -565,9 +581,9 @@ impl Archiver {
             let Some(restorable) = restorable else {
                 cached_listing = None;
                 self.state.send_modify(|state| {
-                    state.oldest_block = None;
-                    state.lost_packs = BlockRanges::default();
-                    state.pack_failure = None;
+                    state.oldest_restorable_height = None;
+                    state.blocks_of_lost_packs = BlockRanges::default();
+                    state.packing_failure = None;
                 });
                 sleep(MIN_BACKOFF).await;
                 continue;
@@ -593,11 +609,12 @@ impl Archiver {
             let failure = packed.as_ref().err().filter(|_| is_lasting).map(|error| {
                 format!(
                     "{}: older blocks are not archived: {}",
-                    self.job.url,
+                    self.job.destination_url,
                     error_chain(error.as_ref())
                 )
             });
-            self.state.send_modify(|state| state.pack_failure = failure);
+            self.state
+                .send_modify(|state| state.packing_failure = failure);
 
             match packed {
                 Ok(true) => {}
@@ -615,15 +632,15 @@ impl Archiver {
         restorable: &RestorableArchive,
         last_stored_height: Height,
         finished_scrub_passes: u64,
-        cached_listing: &mut Option<CachedListing>,
+        cached_listing: &mut Option<CachedArchiveListing>,
     ) -> anyhow::Result<bool> {
         let RestorableArchive {
             session,
-            line,
+            ancestry: line,
             newest_base: base,
         } = restorable;
 
-        let is_current = |listing: &CachedListing| {
+        let is_current = |listing: &CachedArchiveListing| {
             let should_look_for_lost_packs = listing.listed_at.elapsed() > LOST_PACKS_INTERVAL
                 && !listing.catalog.lost_packs(line).is_empty();
             listing.newest_base_id == base.id
@@ -632,19 +649,19 @@ impl Archiver {
         };
         let listing = match cached_listing.take().filter(is_current) {
             Some(listing) => listing,
-            None => CachedListing {
+            None => CachedArchiveListing {
                 newest_base_id: base.id.clone(),
                 finished_scrub_passes,
-                catalog: session.archive.outline()?,
+                catalog: session.archive.merged_catalog()?,
                 listed_at: Instant::now(),
             },
         };
         let catalog = &mut cached_listing.insert(listing).catalog;
 
-        let publish_coverage = |catalog: &Catalog| {
+        let publish_coverage = |catalog: &ArchiveCatalog| {
             self.state.send_modify(|state| {
-                state.oldest_block = catalog.oldest_block(line, base.height());
-                state.lost_packs = catalog.lost_packs(line);
+                state.oldest_restorable_height = catalog.oldest_block(line, base.height());
+                state.blocks_of_lost_packs = catalog.lost_packs(line);
             });
         };
         publish_coverage(catalog);
@@ -662,7 +679,7 @@ impl Archiver {
         // the packed range around that base starts at another block.
         let packed_after = catalog.packed(line).range_containing(base.height());
         if packed_after.map(|run| *run.start()) != packed_before.map(|run| *run.start()) {
-            session.retain(line);
+            session.apply_retention(line);
         }
         recorded?;
         stepped
@@ -671,13 +688,13 @@ impl Archiver {
     /// Serves the blocks that no running node holds. Does not wait for a [`RestorableArchive`],
     /// because new nodes may lack the very blocks that would continue the archive.
     async fn keep_restoring(&self) -> anyhow::Result<()> {
-        let mut restorer = Restorer::default();
+        let mut restorer = MissingBlocksRestorer::default();
         let mut printed_failure = None;
         loop {
             sleep(2 * SEGMENT_INTERVAL).await;
             let ArchiverState {
-                history_source,
-                timelines,
+                missing_blocks_source: history_source,
+                chain_ancestry: timelines,
                 ..
             } = self.state.borrow().clone();
             let Some(session) = history_source else {
@@ -686,7 +703,7 @@ impl Archiver {
 
             // Until a node reports its timelines, use the archive's. Nodes verify the blocks that
             // they get, so a wrong guess only costs time.
-            let Some(line) = timelines.or_else(|| session.watch().line().cloned()) else {
+            let Some(line) = timelines.or_else(|| session.watch().ancestry().cloned()) else {
                 continue;
             };
 
@@ -711,7 +728,7 @@ impl Archiver {
 
     /// Takes a base, and reports the outcome. After a failure, pauses for longer than the attempt
     /// took, so that retries cannot overload a node.
-    async fn take_base(&self, session: &Session) -> anyhow::Result<Base> {
+    async fn take_base(&self, session: &ArchiveSession) -> anyhow::Result<Base> {
         let started = Instant::now();
         let taken = Box::pin(session.take_base()).await;
         source::report(
@@ -744,13 +761,13 @@ impl Archiver {
         loop {
             sleep(backoff.min(interval)).await;
             let ArchiverState {
-                restorable:
+                restorable_archive:
                     Some(RestorableArchive {
                         session,
-                        line,
+                        ancestry: line,
                         newest_base: base,
                     }),
-                block_failure,
+                block_archiving_failure: block_failure,
                 ..
             } = self.state.borrow().clone()
             else {
@@ -761,7 +778,7 @@ impl Archiver {
             let mut repair_needs_base = false;
             if Instant::now() >= next_repair_at {
                 let started = Instant::now();
-                repair_needs_base = Box::pin(repair::all(&session, &line, &base)).await;
+                repair_needs_base = Box::pin(repair::repair_pending(&session, &line, &base)).await;
                 // Pause in proportion to the work, so that failing repairs do not load the nodes.
                 next_repair_at = Instant::now() + RETRY_INTERVAL.min(20 * started.elapsed());
             }
@@ -774,12 +791,13 @@ impl Archiver {
             if Instant::now() >= next_listing_at {
                 let stored = self.state.borrow().last_stored_height;
                 if stored > base.height()
-                    && let Ok(catalog) = session.archive.recent(&line)
+                    && let Ok(catalog) = session.archive.recent_catalog(&line)
                 {
                     segment_count = catalog.segments.len();
                     let route = catalog.route(&line, stored);
                     if route.is_none_or(|route| route.end() != stored) {
-                        self.state.send_modify(|state| state.restorable = None);
+                        self.state
+                            .send_modify(|state| state.restorable_archive = None);
                     }
                 }
                 next_listing_at = Instant::now() + list_pause(segment_count);
@@ -796,11 +814,11 @@ impl Archiver {
             backoff = match self.take_base(&session).await {
                 Ok(base) => {
                     self.state.send_modify(|state| {
-                        if let Some(restorable) = &mut state.restorable {
+                        if let Some(restorable) = &mut state.restorable_archive {
                             restorable.newest_base = base.clone();
                         }
                     });
-                    session.retain(&base.holdings.chain_end.timelines);
+                    session.apply_retention(&base.holdings.chain_end.timelines);
                     SEGMENT_INTERVAL
                 }
                 Err(error) => {
@@ -833,15 +851,16 @@ impl Archiver {
                 }
             });
 
-            let restorable = state.restorable;
-            let is_all_lost = state.is_total_loss && state.block_failure.is_some();
+            let restorable = state.restorable_archive;
+            let is_all_lost =
+                state.is_nothing_restorable && state.block_archiving_failure.is_some();
             let mut progress = ArchiverReport {
                 newest_restorable_block: state.unreported_block.filter(|_| restorable.is_some()),
                 first_unrestorable_block: is_all_lost.then_some(Height(0)),
                 failure: state
-                    .block_failure
+                    .block_archiving_failure
                     .or(report_failure.take())
-                    .or(state.pack_failure),
+                    .or(state.packing_failure),
                 ..Default::default()
             };
             if let Some(RestorableArchive {
@@ -850,22 +869,23 @@ impl Archiver {
                 ..
             }) = &restorable
             {
-                let url = self.job.url.to_string();
+                let url = self.job.destination_url.to_string();
                 progress.oldest_block = state
-                    .oldest_block
+                    .oldest_restorable_height
                     .or(Some(newest_base.holdings.oldest_block));
                 progress.archive_identity = Some(self.archive_identity(session));
-                session.findings.amend(&mut progress, &url);
+                session.scrub_findings.add_to_report(&mut progress, &url);
 
-                if !state.lost_packs.is_empty() {
-                    let failure = format!("{url}: {}", lost_packs_advice(&state.lost_packs));
+                if !state.blocks_of_lost_packs.is_empty() {
+                    let failure =
+                        format!("{url}: {}", lost_packs_advice(&state.blocks_of_lost_packs));
                     progress.failure.get_or_insert(failure);
                     progress.last_verified_block = None;
                 }
                 if let Some(timeline) = state.disowned_timeline {
-                    progress.disowned_timeline = Some(timeline.epoch);
+                    progress.disowned_timeline = Some(timeline.first_epoch);
                     // Also set `failure`, because a registry of release 0.6 reads only that field.
-                    progress.failure = Some(format!("{url}: {}", Disowned(timeline)));
+                    progress.failure = Some(format!("{url}: {}", TimelineDisowned(timeline)));
                 }
             }
 
@@ -893,10 +913,13 @@ impl Archiver {
                 registry = Some(client);
                 anyhow::Ok(())
             };
-            report_failure = reported
-                .await
-                .err()
-                .map(|error| format!("{}: {}", self.job.url, error_chain(error.as_ref())));
+            report_failure = reported.await.err().map(|error| {
+                format!(
+                    "{}: {}",
+                    self.job.destination_url,
+                    error_chain(error.as_ref())
+                )
+            });
             self.state
                 .send_modify(|state| state.has_tried_registry_backup = is_restorable);
 
@@ -923,7 +946,7 @@ impl Archiver {
         }
     }
 
-    fn archive_identity(&self, session: &Session) -> BackupArchiveIdentity {
+    fn archive_identity(&self, session: &ArchiveSession) -> BackupArchiveIdentity {
         BackupArchiveIdentity {
             location_hash: self.job.location_hash(),
             encryption_key_fingerprint: session.archive.fingerprint(),
@@ -961,13 +984,15 @@ pub(super) async fn report(
 
     let archived = progress.newest_restorable_block.take();
     let response = client.post(PATH, &progress).await?;
-    let receipt: ArchiverReportResponse = client.whole(response).await?.json()?;
+    let receipt: ArchiverReportResponse = client.read_body(response).await?.json()?;
 
     save(receipt.registry_backup_revision).await?;
 
     if archived.is_some() {
         progress.newest_restorable_block = archived;
-        client.whole(client.post(PATH, &progress).await?).await?;
+        client
+            .read_body(client.post(PATH, &progress).await?)
+            .await?;
     }
     Ok(())
 }
@@ -987,11 +1012,11 @@ async fn keep_registry(
     saved: &mut Option<SavedRegistryBackup>,
 ) -> anyhow::Result<()> {
     let session = &restorable.session;
-    let timeline = restorable.line.current();
+    let timeline = restorable.ancestry.current();
 
     let is_current = |backup: &SavedRegistryBackup| {
         backup.revision == revision
-            && backup.saved_in.line == restorable.line
+            && backup.saved_in.ancestry == restorable.ancestry
             && backup.saved_in.newest_base.id == restorable.newest_base.id
             && Arc::ptr_eq(&backup.saved_in.session, session)
     };
@@ -1016,8 +1041,8 @@ async fn keep_registry(
 }
 
 /// Returns the position of a node's head.
-async fn head_of(session: &Session, node: &NodeId) -> anyhow::Result<ChainEndSummary> {
-    let mut transfer = session.blocks(node, Height(u64::MAX)).await?;
+async fn head_of(session: &ArchiveSession, node: &NodeId) -> anyhow::Result<ChainEndSummary> {
+    let mut transfer = session.open_block_stream(node, Height(u64::MAX)).await?;
     let mut stream = transfer.reader(100);
     let mut history = HistoryVerifier::new(session.spec.clone());
 
@@ -1034,15 +1059,15 @@ async fn head_of(session: &Session, node: &NodeId) -> anyhow::Result<ChainEndSum
 
 /// Refuses to add a timeline to an archive that has another one with its number. That happens if
 /// one backup is restored twice, and the second chain gets its `BACKUP_URL` only afterwards.
-fn check_number_is_free(catalog: &Catalog, own: TimelineId) -> anyhow::Result<()> {
-    let archived = || catalog.bases.iter().map(Base::timeline);
+fn check_number_is_free(catalog: &ArchiveCatalog, own: TimelineId) -> anyhow::Result<()> {
+    let archived = || catalog.base_snapshots.iter().map(Base::timeline);
     let is_new = archived().all(|other| other != own);
-    let is_taken = archived().any(|other| other.epoch == own.epoch);
+    let is_taken = archived().any(|other| other.first_epoch == own.first_epoch);
     ensure!(
         !(is_new && is_taken),
         "the archive has another timeline {}, from another restore of the same backup. To give this chain a new number, run `axolotl \
          down`, then `axolotl restore --timeline {own}`; it keeps all its blocks",
-        own.epoch
+        own.first_epoch
     );
     Ok(())
 }

@@ -7,7 +7,7 @@ use axolotl_client::output;
 use axolotl_common::BlockRanges;
 use tokio::time::Instant;
 
-use super::session::Session;
+use super::session::ArchiveSession;
 use crate::history::{HistoryReader, archive::ArchivedBlocks};
 
 /// Blocks that the archive could not supply are tried again after this long, and then at doubling
@@ -21,35 +21,36 @@ const MAX_PAUSE_IF_ABSENT: Duration = Duration::from_secs(300);
 
 /// Serves missing blocks from an archive whenever there are some.
 #[derive(Default)]
-pub(super) struct Restorer {
-    last_attempt: Option<Attempt>,
+pub(super) struct MissingBlocksRestorer {
+    last_attempt: Option<BlockRestoreAttempt>,
 }
 
 /// An attempt to serve the missing blocks.
-struct Attempt {
-    still_missing: BlockRanges,
+struct BlockRestoreAttempt {
+    still_missing_blocks: BlockRanges,
     ended_at: Instant,
     /// How long to wait before the blocks in `still_missing` are tried again.
     retry_pause: Duration,
 }
 
-impl Restorer {
+impl MissingBlocksRestorer {
     /// Asks the registry which blocks are missing, and serves all of them that the archive has.
     pub(super) async fn run(
         &mut self,
-        session: &Session,
+        session: &ArchiveSession,
         line: &TimelineAncestry,
         spare_dir: Option<&Path>,
     ) -> anyhow::Result<()> {
         let reader = HistoryReader::new(&session.registry, None);
-        let missing = reader.ask().await?.missing_blocks;
+        let missing = reader.query_missing_blocks().await?.missing_blocks;
         if missing.is_empty() {
             self.last_attempt = None;
             return Ok(());
         }
 
         // Back off only if the last attempt covered every block that is missing.
-        let has_tried_all = |last: &&Attempt| missing.without(&last.still_missing).is_empty();
+        let has_tried_all =
+            |last: &&BlockRestoreAttempt| missing.without(&last.still_missing_blocks).is_empty();
         let pause = match self.last_attempt.as_ref().filter(has_tried_all) {
             Some(last) if last.ended_at.elapsed() < last.retry_pause => return Ok(()),
             Some(last) => 2 * last.retry_pause,
@@ -64,7 +65,7 @@ impl Restorer {
             &session.archive.catalog(&mut Vec::new())?,
             line,
         );
-        history.spare_dir = spare_dir.map(Path::to_owned);
+        history.fallback_temp_dir = spare_dir.map(Path::to_owned);
 
         let found = missing.intersection(&history.holds());
         if !found.is_empty() {
@@ -77,8 +78,8 @@ impl Restorer {
         } else {
             MAX_PAUSE_IF_LISTED
         };
-        self.last_attempt = Some(Attempt {
-            still_missing,
+        self.last_attempt = Some(BlockRestoreAttempt {
+            still_missing_blocks: still_missing,
             ended_at: Instant::now(),
             retry_pause: pause.min(max_pause),
         });

@@ -8,24 +8,27 @@ use std::{
 };
 
 use anyhow::{Context, bail, ensure};
-use axolotl_archive::{ArchiveError, Branch, forget_lost_packs};
+use axolotl_archive::{ArchiveError, ArchivedTimeline, forget_lost_packs};
 use axolotl_client::{
     options::OutputArgs,
-    output::{self, Usage},
+    output::{self, UsageError},
     table,
 };
 use axolotl_common::{BlockRanges, Epoch, Height, registry_backup};
 use axolotl_registry::backup::Contents;
 use axolotl_service::{backup_url::BackupUrl, password::Password};
-use axolotl_settings::{Role, Sources};
+use axolotl_settings::{Role, SettingSources};
 use clap::Args;
 use serde::Serialize;
 use serde_json::json;
 
 use super::{
-    Outcome, read_password, restartable,
-    single::{GENESIS, Single},
-    stored::{AccessArgs, Listed, lost_packs_advice, plain_directory, shortfall, url_of},
+    VerifiedBackupReport, read_password, restartable,
+    single::{GENESIS, SingleBackupDir},
+    stored::{
+        AccessArgs, ListedArchive, explain_unrestorable_block, lost_packs_advice, plain_directory,
+        url_of,
+    },
     target,
 };
 use crate::snapshot::restart::limits::{RestartRefusal, SUCCESSOR_ADVICE};
@@ -63,7 +66,7 @@ enum InspectionDepth {
 impl InspectArgs {
     /// Returns the backup's URL, and the arguments to open it with. If no backup is named, the URL
     /// and any secrets that are not given come from the settings.
-    fn resolve(&self, sources: &Sources) -> Result<(BackupUrl, Self), Usage> {
+    fn resolve(&self, sources: &SettingSources) -> Result<(BackupUrl, Self), UsageError> {
         let setting = |name| Some(PathBuf::from(sources.get(Role::Registry, name)?.text));
         let mut args = self.clone();
         if let Some(named) = &self.backup {
@@ -71,7 +74,9 @@ impl InspectArgs {
         }
 
         let location = setting("BACKUP_URL").ok_or_else(|| {
-            Usage("name a backup, or with --config the settings that have BACKUP_URL".to_owned())
+            UsageError(
+                "name a backup, or with --config the settings that have BACKUP_URL".to_owned(),
+            )
         })?;
         let access = &mut args.access;
         access.password_file = access
@@ -97,7 +102,7 @@ pub(crate) fn block_time(timestamp: u64) -> String {
 }
 
 /// Lists what can be restored.
-pub(super) fn list(args: &InspectArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
+pub(super) fn list(args: &InspectArgs, sources: &SettingSources) -> anyhow::Result<ExitCode> {
     let (url, args) = args.resolve(sources)?;
     let Some(directory) = plain_directory(&url) else {
         let password = args.access.password()?;
@@ -105,9 +110,9 @@ pub(super) fn list(args: &InspectArgs, sources: &Sources) -> anyhow::Result<Exit
     };
 
     // The directory is either one backup, or holds several.
-    let manifests = Single::at(directory)
+    let manifests = SingleBackupDir::at(directory)
         .manifest()
-        .map_or_else(|_| target::all_in(directory), |one| vec![one]);
+        .map_or_else(|_| target::all_backups_in(directory), |one| vec![one]);
     ensure!(!manifests.is_empty(), "{url}: {}", ArchiveError::NoArchive);
     let rows = manifests.iter().map(|manifest| {
         [
@@ -131,12 +136,15 @@ pub(super) fn list(args: &InspectArgs, sources: &Sources) -> anyhow::Result<Exit
 }
 
 /// Verifies an archive, or one backup.
-pub(super) async fn verify(given: &VerifyArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
+pub(super) async fn verify(
+    given: &VerifyArgs,
+    sources: &SettingSources,
+) -> anyhow::Result<ExitCode> {
     let (url, args) = given.common.resolve(sources)?;
     let Some(directory) = plain_directory(&url) else {
         let password = args.access.password()?;
         if given.accept_lost_history {
-            let listed = Listed::open(&url, &args.access, &password, sources)?;
+            let listed = ListedArchive::open(&url, &args.access, &password, sources)?;
             let accepted = forget_lost_packs(&listed.archive).with_context(|| url.to_string())?;
             output::note(&format!("The loss of {accepted} is accepted."));
         }
@@ -145,7 +153,7 @@ pub(super) async fn verify(given: &VerifyArgs, sources: &Sources) -> anyhow::Res
 
     ensure!(
         !given.accept_lost_history,
-        Usage(format!(
+        UsageError(format!(
             "{url} is no archive, and has no packs; omit --accept-lost-history"
         ))
     );
@@ -170,7 +178,7 @@ struct TimelineReport {
     /// The heights below the restorable ones, which are intact, but from which the chain cannot
     /// restart.
     #[serde(skip_serializing_if = "Option::is_none")]
-    not_restorable: Option<NotRestorable>,
+    not_restorable: Option<UnrestorableHeights>,
     /// The lowest block that comes back with the last restorable one.
     oldest_block: Option<Height>,
     last_block: Height,
@@ -181,7 +189,7 @@ struct TimelineReport {
 }
 
 #[derive(Serialize)]
-struct NotRestorable {
+struct UnrestorableHeights {
     up_to: Height,
     code: &'static str,
     #[serde(skip)]
@@ -191,27 +199,32 @@ struct NotRestorable {
 impl TimelineReport {
     /// Describes a timeline. `refusal` concerns the highest block from which the chain cannot
     /// restart.
-    fn of(listed: &Listed, branch: &Branch, refusal: Option<RestartRefusal>) -> Self {
+    fn of(
+        listed: &ListedArchive,
+        branch: &ArchivedTimeline,
+        refusal: Option<RestartRefusal>,
+    ) -> Self {
         let last_position = branch
-            .newest
+            .newest_readable_block
             .as_ref()
-            .filter(|newest| newest.height == branch.end);
-        let ranges = listed.ranges(branch);
-        let end = branch.newest.as_ref().zip(ranges.last());
+            .filter(|newest| newest.height == branch.highest_listed_height);
+        let ranges = listed.restorable_ranges(branch);
+        let end = branch.newest_readable_block.as_ref().zip(ranges.last());
 
         let lowest_accepted = refusal.map_or(Height(0), |refusal| refusal.height().next());
         let restorable = ranges
             .iter()
             .map(|range| (lowest_accepted.max(*range.start()), *range.end()))
             .filter(|(first, last)| first <= last);
-        let has_same_number =
-            |other: &Branch| other.id != branch.id && other.id.epoch == branch.id.epoch;
+        let has_same_number = |other: &ArchivedTimeline| {
+            other.id != branch.id && other.id.first_epoch == branch.id.first_epoch
+        };
         let is_number_ambiguous = listed.branches.iter().any(has_same_number);
 
         Self {
-            timeline: branch.id.epoch,
+            timeline: branch.id.first_epoch,
             full_name: is_number_ambiguous.then(|| branch.id.to_string()),
-            not_restorable: refusal.map(|refusal| NotRestorable {
+            not_restorable: refusal.map(|refusal| UnrestorableHeights {
                 up_to: refusal.height(),
                 code: refusal.code(),
                 refusal,
@@ -220,12 +233,12 @@ impl TimelineReport {
                 listed.catalog.oldest_block(&newest.timelines, *range.end())
             }),
             restorable: restorable.collect(),
-            last_block: branch.end,
+            last_block: branch.highest_listed_height,
             disowned: branch.is_disowned,
             last_block_time: last_position.map(|last| block_time(last.timestamp)),
             bases: listed
                 .catalog
-                .bases
+                .base_snapshots
                 .iter()
                 .filter(|base| base.timeline() == branch.id)
                 .count(),
@@ -233,10 +246,10 @@ impl TimelineReport {
     }
 
     /// Returns a description of each loss of blocks in the timeline.
-    fn losses(&self, listed: &Listed, branch: &Branch) -> Vec<String> {
+    fn losses(&self, listed: &ListedArchive, branch: &ArchivedTimeline) -> Vec<String> {
         let mut losses = Vec::new();
-        if let Some(newest) = &branch.newest {
-            for (good, next) in listed.catalog.breaks(&newest.timelines) {
+        if let Some(newest) = &branch.newest_readable_block {
+            for (good, next) in listed.catalog.lost_segment_gaps(&newest.timelines) {
                 losses.push(format!(
                     "block {} is missing or damaged, so no height between {good} and {next} can be restored",
                     good.next()
@@ -249,16 +262,20 @@ impl TimelineReport {
             }
         }
 
-        let last_restorable = listed.ranges(branch).last().map(|range| *range.end());
+        let last_restorable = listed
+            .restorable_ranges(branch)
+            .last()
+            .map(|range| *range.end());
         if last_restorable < Some(self.last_block) {
-            losses.push(shortfall(last_restorable, self.last_block));
+            losses.push(explain_unrestorable_block(last_restorable, self.last_block));
         }
         losses
     }
 
     /// Returns the blocks that the archive has below a gap in the timeline's history.
-    fn stranded(&self, listed: &Listed, branch: &Branch) -> BlockRanges {
-        let Some((newest, oldest)) = branch.newest.as_ref().zip(self.oldest_block) else {
+    fn stranded(&self, listed: &ListedArchive, branch: &ArchivedTimeline) -> BlockRanges {
+        let Some((newest, oldest)) = branch.newest_readable_block.as_ref().zip(self.oldest_block)
+        else {
             return BlockRanges::default();
         };
         let history = listed.catalog.history(&newest.timelines);
@@ -298,20 +315,20 @@ impl TimelineReport {
 }
 
 /// Reads every object that some timeline needs. Those that fail move to `listed.lost`.
-fn read_all(listed: &mut Listed, url: &BackupUrl) -> anyhow::Result<()> {
+fn read_all(listed: &mut ListedArchive, url: &BackupUrl) -> anyhow::Result<()> {
     let scratch = tempfile::tempdir().context("creating a directory in TMPDIR")?;
     let spec = listed
-        .genesis(&scratch.path().join(GENESIS))
+        .write_genesis(&scratch.path().join(GENESIS))
         .with_context(|| url.to_string())?;
 
     for newest in listed
         .branches
         .clone()
         .into_iter()
-        .filter_map(|branch| branch.newest)
+        .filter_map(|branch| branch.newest_readable_block)
     {
         listed
-            .verify(&spec, |verifier| verifier.all(&newest.timelines))
+            .verify(&spec, |verifier| verifier.verify_all(&newest.timelines))
             .with_context(|| url.to_string())?;
     }
     Ok(())
@@ -319,7 +336,7 @@ fn read_all(listed: &mut Listed, url: &BackupUrl) -> anyhow::Result<()> {
 
 /// Checks that the registry's backup is there, and that the password opens it. Returns its
 /// contents.
-fn check_registry(listed: &Listed, password: &Password) -> anyhow::Result<Contents> {
+fn check_registry(listed: &ListedArchive, password: &Password) -> anyhow::Result<Contents> {
     let (key, json) = registry_backup::decrypt(password, &listed.archive.registry()?)?;
     if key.is_none() {
         output::note("warning: AUTHORITY_COMMAND signs, so a restore needs that signer");
@@ -328,7 +345,7 @@ fn check_registry(listed: &Listed, password: &Password) -> anyhow::Result<Conten
 }
 
 /// Returns the faults of the timelines. Prints warnings for problems that do not fail the check.
-fn faults_of_timelines(listed: &Listed, timelines: &[TimelineReport]) -> Vec<String> {
+fn faults_of_timelines(listed: &ListedArchive, timelines: &[TimelineReport]) -> Vec<String> {
     if timelines.is_empty() {
         return vec!["the archive has no base snapshot yet".to_owned()];
     }
@@ -348,7 +365,7 @@ fn faults_of_timelines(listed: &Listed, timelines: &[TimelineReport]) -> Vec<Str
             }
         }
 
-        if let Some(NotRestorable { refusal, .. }) = &report.not_restorable {
+        if let Some(UnrestorableHeights { refusal, .. }) = &report.not_restorable {
             let text = format!("timeline {number}: {refusal}. {SUCCESSOR_ADVICE}");
             let is_latest = Some(branch.id) == latest;
             if is_latest && report.restorable.is_empty() {
@@ -374,10 +391,10 @@ fn inspect_archive(
     args: &InspectArgs,
     url: &BackupUrl,
     password: &Password,
-    sources: &Sources,
+    sources: &SettingSources,
     depth: InspectionDepth,
 ) -> anyhow::Result<ExitCode> {
-    let mut listed = Listed::open(url, &args.access, password, sources)?;
+    let mut listed = ListedArchive::open(url, &args.access, password, sources)?;
     if depth == InspectionDepth::Contents {
         read_all(&mut listed, url)?;
     }
@@ -394,7 +411,7 @@ fn inspect_archive(
         timelines.push(TimelineReport::of(&listed, branch, refusal));
     }
 
-    faults.extend(listed.lost.iter().map(ToString::to_string));
+    faults.extend(listed.lost_objects.iter().map(ToString::to_string));
     faults.extend(faults_of_timelines(&listed, &timelines));
 
     if args.output.json {
@@ -435,11 +452,11 @@ fn inspect_archive(
 pub(super) async fn verify_single(
     path: &Path,
     password_file: Option<&Path>,
-) -> anyhow::Result<Outcome> {
+) -> anyhow::Result<VerifiedBackupReport> {
     let started = Instant::now();
     let password = read_password(password_file)?;
 
-    let backup = Single::at(path);
+    let backup = SingleBackupDir::at(path);
     let mut manifest = backup.manifest()?;
     let spec = backup.read_genesis(env::temp_dir()).await?;
     let (has_key, appointment) = backup.verify_registry(&spec, password.as_ref())?;
@@ -451,7 +468,7 @@ pub(super) async fn verify_single(
             path.display()
         );
     }
-    Ok(Outcome {
+    Ok(VerifiedBackupReport {
         path: path.to_owned(),
         manifest,
         password_checked: password.is_some(),

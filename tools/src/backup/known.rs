@@ -8,20 +8,20 @@ use std::{
 };
 
 use anyhow::bail;
-use axolotl_archive::{Archive, ArchiveError, Credentials, Store};
+use axolotl_archive::{Archive, ArchiveError, ArchiveStore, BucketCredentials};
 use axolotl_client::{options::OutputArgs, output, registry::RegistryClient};
 use axolotl_common::{
     Hash,
     registry_api::{BackupArchiveIdentity, StatusResponse},
 };
 use axolotl_service::backup_url::BackupUrl;
-use axolotl_settings::Sources;
+use axolotl_settings::SettingSources;
 use clap::Args;
 use reqwest::Method;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::{ChainArgs, Purpose, source::is_absent};
+use super::{ChainArgs, ChainSearchPurpose, source::is_not_found};
 
 const PATH: &str = "/backup/archives";
 /// Time for a failing archiver to try again, and to report that it works.
@@ -47,7 +47,7 @@ pub(super) fn location_hash(url: &BackupUrl, mounted_from: Option<&Path>) -> Has
                 .as_deref()
                 .unwrap_or_default()
                 .trim_end_matches('/');
-            format!("s3:{server}/{}/{}", bucket.name, bucket.prefix)
+            format!("s3:{server}/{}/{}", bucket.bucket_name, bucket.prefix)
         }
         BackupUrl::Directory(directory) => {
             let directory = mounted_from.unwrap_or(directory);
@@ -67,7 +67,7 @@ pub(super) async fn fingerprint_at(
 ) -> anyhow::Result<Option<Hash>> {
     let known: Vec<BackupArchiveIdentity> = match registry.read(PATH).await {
         // A registry of release 0.4 lacks this route.
-        Err(error) if is_absent(&error) => return Ok(None),
+        Err(error) if is_not_found(&error) => return Ok(None),
         known => known?,
     };
     Ok(known
@@ -79,13 +79,13 @@ pub(super) async fn fingerprint_at(
 /// Opens a location for writing. Creates nothing if the registry remembers an archive there.
 pub(super) fn store(
     url: &BackupUrl,
-    credentials: &Credentials,
+    credentials: &BucketCredentials,
     known_fingerprint: Option<Hash>,
-) -> Result<Store, ArchiveError> {
+) -> Result<ArchiveStore, ArchiveError> {
     if known_fingerprint.is_none() {
-        return Store::create(url, credentials);
+        return ArchiveStore::create(url, credentials);
     }
-    match Store::append(url, credentials) {
+    match ArchiveStore::append(url, credentials) {
         Ok(store) if Archive::exists(&store)? => Ok(store),
         Ok(_) | Err(ArchiveError::NoArchive) => Err(ArchiveError::Vanished),
         Err(error) => Err(error),
@@ -96,11 +96,11 @@ pub(super) fn store(
 /// afterwards.
 pub(super) async fn start_over(
     args: &StartOverArgs,
-    sources: &Sources,
+    sources: &SettingSources,
 ) -> anyhow::Result<ExitCode> {
     let registry = args
         .chain
-        .operator(&args.chain.find(sources, Purpose::Backup)?)?;
+        .operator(&args.chain.find(sources, ChainSearchPurpose::Backup)?)?;
     let known: Vec<BackupArchiveIdentity> = registry.read(PATH).await?;
     registry.command(Method::DELETE, PATH, None).await?;
     await_archiver(&registry).await?;

@@ -4,11 +4,11 @@
 use std::ops::RangeInclusive;
 
 use anyhow::{Context, bail};
-use axolotl_archive::{ArchiveError, Catalog, Pack, PackWriter, WriteError};
+use axolotl_archive::{ArchiveCatalog, ArchiveError, HistoryPack, PackWriter, SegmentWriteError};
 use axolotl_chain::{BlockFeedFrame, BlockResults, TimelineAncestry};
 use axolotl_common::{BlockRanges, Height, NodeId, registry_api::BackupSource};
 
-use super::{session::Session, source};
+use super::{session::ArchiveSession, source};
 use crate::history::HistoryReader;
 
 /// The number of blocks in a full step. Blocks above the newest base wait until there are this
@@ -20,7 +20,7 @@ const MIN_EARLY_BLOCKS: u64 = 64;
 /// The node or its registry runs a release before 0.6.
 #[derive(Debug, thiserror::Error)]
 #[error("its release sends no receipts; upgrade it")]
-struct NoReceipts;
+struct ReceiptsUnsupported;
 
 /// Where the chain and its archive stand.
 #[derive(Clone, Copy, Debug)]
@@ -66,9 +66,9 @@ fn next_step(settled: &BlockRanges, heights: PackingHeights) -> Option<RangeIncl
 /// Packs some of the blocks that the nodes hold and the catalog lacks, and adds the new packs to
 /// the catalog. Returns whether any pack was written.
 pub(super) async fn step(
-    session: &Session,
+    session: &ArchiveSession,
     line: &TimelineAncestry,
-    catalog: &mut Catalog,
+    catalog: &mut ArchiveCatalog,
     (base, stored): (Height, Height),
 ) -> anyhow::Result<bool> {
     let nodes = source::nodes(&session.registry, &session.options).await?;
@@ -91,7 +91,7 @@ pub(super) async fn step(
     if next_step(&settled, heights).is_some() {
         // A block whose receipts no node has must not hold up the others.
         let unavailable = HistoryReader::new(&session.registry, None)
-            .ask()
+            .query_missing_blocks()
             .await?
             .missing_blocks;
         settled = settled.union(&unavailable);
@@ -108,9 +108,9 @@ pub(super) async fn step(
 
 /// Writes a damaged pack again.
 pub(super) async fn rewrite(
-    session: &Session,
+    session: &ArchiveSession,
     line: &TimelineAncestry,
-    pack: Pack,
+    pack: HistoryPack,
 ) -> anyhow::Result<()> {
     let nodes = source::nodes(&session.registry, &session.options).await?;
     let writer = || PackWriter::replacing(&session.archive, session.spec.clone(), line, pack);
@@ -129,10 +129,10 @@ pub(super) async fn rewrite(
 /// Writes packs from the first node that yields any. Returns no packs if no node has the writer's
 /// first block.
 async fn pack_from_any_node<'a>(
-    session: &Session,
+    session: &ArchiveSession,
     nodes: &[BackupSource],
     writer: impl Fn() -> PackWriter<'a>,
-) -> anyhow::Result<Vec<Pack>> {
+) -> anyhow::Result<Vec<HistoryPack>> {
     let mut outcome = Ok(Vec::new());
     let first = writer().first();
     for BackupSource { node, .. } in nodes.iter().filter(|node| node.oldest_block <= first) {
@@ -141,7 +141,9 @@ async fn pack_from_any_node<'a>(
 
         // Another node cannot help if the archive itself fails, unless the error is a fork.
         let copied = match copied.map_err(anyhow::Error::downcast) {
-            Err(Ok(WriteError::Archive(error))) if !matches!(error, ArchiveError::Forked(_)) => {
+            Err(Ok(SegmentWriteError::Archive(error)))
+                if !matches!(error, ArchiveError::Forked(_)) =>
+            {
                 return Err(error.into());
             }
             Err(other) => Err(other.map_or_else(|error| error, anyhow::Error::from)),
@@ -160,12 +162,16 @@ async fn pack_from_any_node<'a>(
 }
 
 /// Feeds a node's blocks and receipts to the writer until the writer is done.
-async fn copy(session: &Session, node: &NodeId, writer: &mut PackWriter<'_>) -> anyhow::Result<()> {
-    let mut transfer = session.history(node, writer.first()).await?;
+async fn copy(
+    session: &ArchiveSession,
+    node: &NodeId,
+    writer: &mut PackWriter<'_>,
+) -> anyhow::Result<()> {
+    let mut transfer = session.open_history_stream(node, writer.first()).await?;
     let mut stream = transfer.reader(session.options.cpu_percent);
     while let Some(frame) = BlockFeedFrame::read(&mut stream)? {
         let mut results = BlockResults::read(&mut stream)?
-            .ok_or(NoReceipts)?
+            .ok_or(ReceiptsUnsupported)?
             .into_iter();
         for block in frame.blocks {
             writer.take(block.into(), results.next())?;
@@ -181,9 +187,11 @@ async fn copy(session: &Session, node: &NodeId, writer: &mut PackWriter<'_>) -> 
 }
 
 /// Returns whether no node can stream receipts, so that only a full base can preserve them.
-pub(super) async fn is_unsupported(session: &Session) -> bool {
+pub(super) async fn is_unsupported(session: &ArchiveSession) -> bool {
     let probe = async |node: &NodeId| {
-        let mut transfer = session.history(node, Catalog::LATEST).await?;
+        let mut transfer = session
+            .open_history_stream(node, ArchiveCatalog::LATEST)
+            .await?;
         let mut stream = transfer.reader(100);
         BlockFeedFrame::read(&mut stream)?;
         anyhow::Ok(BlockResults::read(&mut stream)?.is_some())
@@ -195,7 +203,7 @@ pub(super) async fn is_unsupported(session: &Session) -> bool {
         match probe(&source.node).await {
             Ok(true) => return false,
             Ok(false) => has_node_without_receipts = true,
-            Err(error) => has_node_without_receipts |= source::is_absent(&error),
+            Err(error) => has_node_without_receipts |= source::is_not_found(&error),
         }
     }
     has_node_without_receipts
@@ -221,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn new_blocks_wait_for_a_base_or_a_full_step() {
+    fn new_blocks_are_packed_only_after_a_new_snapshot_or_once_a_full_batch_accumulates() {
         assert_eq!(step_at([1, 100], 0, 100, 9_000), None);
         assert_eq!(step_at([1, 100], 0, 8_000, 9_000), Some([101, 8_000]));
         assert_eq!(step_at([1, 100], 0, 100, 70_000), Some([101, 70_000]));

@@ -2,9 +2,9 @@
 
 use std::path::PathBuf;
 
-use axolotl_settings::{Role, Sources};
+use axolotl_settings::{Role, SettingSources};
 
-use super::stored::{AccessArgs, Listed, plain_directory, url_of};
+use super::stored::{AccessArgs, ListedArchive, plain_directory, url_of};
 use crate::registry::backup::{ArchivedRegistry, BackUpArgs, read_password};
 
 /// Opens the archive that the command names; `None` if it names a file.
@@ -13,7 +13,7 @@ use crate::registry::backup::{ArchivedRegistry, BackUpArgs, read_password};
 /// When the archive or its password cannot be read, or it has no backup of the registry.
 pub fn archived_registry(
     args: &BackUpArgs,
-    sources: &Sources,
+    sources: &SettingSources,
 ) -> anyhow::Result<Option<ArchivedRegistry>> {
     let url = url_of(&args.file)?;
     if plain_directory(&url).is_some() {
@@ -26,11 +26,11 @@ pub fn archived_registry(
         credentials_file: credentials.map(|file| PathBuf::from(file.text)),
     };
     let password = read_password(args)?;
-    let listed = Listed::open(&url, &access, &password, sources)?;
+    let listed = ListedArchive::open(&url, &access, &password, sources)?;
 
     Ok(Some(ArchivedRegistry {
-        backup: listed.archive.registry()?,
-        password,
-        write_genesis: Box::new(move |path| listed.genesis(path).map(drop)),
+        encrypted_backup: listed.archive.registry()?,
+        archive_password: password,
+        write_genesis: Box::new(move |path| listed.write_genesis(path).map(drop)),
     }))
 }

@@ -2,46 +2,53 @@
 //! back.
 
 use anyhow::{Context, anyhow, bail, ensure};
-use axolotl_archive::{ArchiveError, Base, Damage, Finding, Hole, Scrub, SegmentWriter};
+use axolotl_archive::{
+    ArchiveDamage, ArchiveError, ArchiveHole, ArchiveScrubFinding, ArchiveScrubber, Base,
+    SegmentWriter,
+};
 use axolotl_chain::{BlockFeedFrame, RawBlock, TimelineAncestry};
 use axolotl_client::output;
 use axolotl_common::{NodeId, error_chain};
 
 use super::{
     packing,
-    scrub::{Pace, PendingRepair},
-    session::Session,
+    scrub::{PendingRepair, ScrubThrottle},
+    session::ArchiveSession,
     source,
 };
 
 /// A repair that waits for a new base.
 #[derive(Debug, thiserror::Error)]
 #[error("it needs a new base snapshot")]
-struct NeedsBase;
+struct RepairNeedsBase;
 
 /// A repair that waits until packs hold the blocks of a damaged base.
 #[derive(Debug, thiserror::Error)]
 #[error("its blocks are not packed yet")]
-struct NeedsPacks;
+struct RepairNeedsPacks;
 
 /// Tries every pending repair. Returns whether any of them needs a base newer than `newest`.
-pub(super) async fn all(session: &Session, line: &TimelineAncestry, newest: &Base) -> bool {
-    let pace = Pace::new(session.options.cpu_percent);
+pub(super) async fn repair_pending(
+    session: &ArchiveSession,
+    line: &TimelineAncestry,
+    newest: &Base,
+) -> bool {
+    let pace = ScrubThrottle::new(session.options.cpu_percent);
     let read = |bytes| pace.read(bytes);
     let scrub = session.scrub(line, &read);
-    let repair = Repair {
+    let repair = ArchiveRepairer {
         session,
         scrub,
         newest_base: newest,
     };
 
     let mut needs_base = false;
-    for mut pending in session.findings.pending() {
+    for mut pending in session.scrub_findings.pending() {
         let outcome = Box::pin(repair.attempt(&mut pending)).await;
         let damage = &pending.finding.damage;
         match outcome {
             Ok(is_repaired) => {
-                session.findings.remove(damage);
+                session.scrub_findings.remove(damage);
                 if is_repaired {
                     output::note(&format!(
                         "warning: {}; it has been replaced",
@@ -49,28 +56,28 @@ pub(super) async fn all(session: &Session, line: &TimelineAncestry, newest: &Bas
                     ));
                 }
             }
-            Err(error) if error.is::<NeedsBase>() => needs_base = true,
-            Err(error) if error.is::<NeedsPacks>() => {}
+            Err(error) if error.is::<RepairNeedsBase>() => needs_base = true,
+            Err(error) if error.is::<RepairNeedsPacks>() => {}
             Err(error) => record_failure(session, damage, &error),
         }
     }
     needs_base
 }
 
-fn record_failure(session: &Session, damage: &Damage, error: &anyhow::Error) {
+fn record_failure(session: &ArchiveSession, damage: &ArchiveDamage, error: &anyhow::Error) {
     let cause = error_chain(error.as_ref());
-    session.findings.update(damage, |entry| {
+    session.scrub_findings.update(damage, |entry| {
         entry.last_repair_failure = Some(cause.clone());
     });
 }
 
-struct Repair<'a> {
-    session: &'a Session,
-    scrub: Scrub<'a>,
+struct ArchiveRepairer<'a> {
+    session: &'a ArchiveSession,
+    scrub: ArchiveScrubber<'a>,
     newest_base: &'a Base,
 }
 
-impl Repair<'_> {
+impl ArchiveRepairer<'_> {
     /// Repairs one finding, and returns whether there was anything to repair. Updates the finding
     /// if an unreadable part turns out to be damaged.
     async fn attempt(&self, pending: &mut PendingRepair) -> anyhow::Result<bool> {
@@ -79,10 +86,11 @@ impl Repair<'_> {
         let has_newer_base = self.newest_base.taken >= pending.found_at_unix_secs;
 
         match damage {
-            Damage::Unreadable(part) => match self.scrub.examine(Damage::clone(part)) {
+            ArchiveDamage::Unreadable(part) => match self.scrub.examine(ArchiveDamage::clone(part))
+            {
                 Ok(None) => return Ok(false),
-                Ok(Some((Damage::Unreadable(_), error))) | Err(error) => {
-                    if matches!(**part, Damage::Base(_) | Damage::Blocks(_)) {
+                Ok(Some((ArchiveDamage::Unreadable(_), error))) | Err(error) => {
+                    if matches!(**part, ArchiveDamage::Base(_) | ArchiveDamage::Blocks(_)) {
                         self.bypass(damage, has_newer_base)?;
                     }
                     if matches!(error, ArchiveError::Cold { .. }) {
@@ -99,12 +107,12 @@ impl Repair<'_> {
                     pending.finding.cause = error.to_string();
                     pending.last_repair_failure = None;
                     session
-                        .findings
+                        .scrub_findings
                         .update(damage, |entry| entry.clone_from(pending));
                     return Box::pin(self.attempt(pending)).await;
                 }
             },
-            Damage::Base(base) => {
+            ArchiveDamage::Base(base) => {
                 self.bypass(damage, has_newer_base)?;
                 if self.scrub.discard(base)? {
                     return Ok(true);
@@ -116,14 +124,14 @@ impl Repair<'_> {
                 let oldest = base.holdings.oldest_block;
                 ensure!(
                     nodes.iter().all(|node| node.oldest_block > oldest),
-                    NeedsPacks
+                    RepairNeedsPacks
                 );
                 bail!(
                     "no node has its oldest blocks. Replace it from a copy of the archive and restart, or delete bases/{}.* to accept the loss",
                     base.id
                 );
             }
-            Damage::Blocks(hole) => {
+            ArchiveDamage::Blocks(hole) => {
                 let Some(loss) = self.scrub.check(damage)? else {
                     return Ok(false);
                 };
@@ -143,19 +151,23 @@ impl Repair<'_> {
                 }
             }
             _ if self.scrub.check(damage)?.is_none() => return Ok(false),
-            Damage::Pack(pack) => packing::rewrite(session, self.scrub.line, *pack).await?,
-            Damage::Genesis => session.save_genesis().await?,
-            Damage::Registry => drop(session.save_registry(self.scrub.line.current()).await?),
-            Damage::Manifest { id } => self.scrub.rebuild_manifest(id).map_err(
-                |error| match error.lost_object() {
+            ArchiveDamage::Pack(pack) => {
+                packing::rewrite(session, self.scrub.ancestry, *pack).await?
+            }
+            ArchiveDamage::Genesis => session.save_genesis().await?,
+            ArchiveDamage::Registry => {
+                drop(session.save_registry(self.scrub.ancestry.current()).await?)
+            }
+            ArchiveDamage::Manifest { id } => self.scrub.rebuild_manifest(id).map_err(|error| {
+                match error.lost_object() {
                     Some(_) => {
                         anyhow!(
                             "{error}. Delete bases/{id}.* to accept the loss of this base snapshot"
                         )
                     }
                     None => error.into(),
-                },
-            )?,
+                }
+            })?,
         }
 
         // Read the repaired part back.
@@ -166,41 +178,47 @@ impl Repair<'_> {
     }
 
     /// Records that the newest block is restorable despite the damage, if an intact base covers the
-    /// damage. Otherwise fails, with [`NeedsBase`] if a new base would help.
-    fn bypass(&self, damage: &Damage, has_covering_base: bool) -> anyhow::Result<()> {
-        ensure!(has_covering_base && self.is_newest_intact()?, NeedsBase);
-        self.session
-            .findings
-            .update(damage, |entry| entry.finding.lost_from = None);
+    /// damage. Otherwise fails, with [`RepairNeedsBase`] if a new base would help.
+    fn bypass(&self, damage: &ArchiveDamage, has_covering_base: bool) -> anyhow::Result<()> {
+        ensure!(
+            has_covering_base && self.is_newest_intact()?,
+            RepairNeedsBase
+        );
+        self.session.scrub_findings.update(damage, |entry| {
+            entry.finding.first_unrestorable_height = None;
+        });
         Ok(())
     }
 
     /// Returns whether the newest base is intact. Reads it back unless its condition is known.
     fn is_newest_intact(&self) -> anyhow::Result<bool> {
-        let findings = &self.session.findings;
+        let findings = &self.session.scrub_findings;
         let base = self.newest_base;
         if let Some(is_intact) = findings.is_intact(base) {
             return Ok(is_intact);
         }
-        let Some((damage, error)) = self.scrub.examine(Damage::Base(base.clone().into()))? else {
+        let Some((damage, error)) = self
+            .scrub
+            .examine(ArchiveDamage::Base(base.clone().into()))?
+        else {
             findings.note_intact(base);
             return Ok(true);
         };
 
         // Record only real damage. If the storage merely fails to read, another upload does not
         // help.
-        if matches!(damage, Damage::Base(_)) {
-            findings.add(Finding {
+        if matches!(damage, ArchiveDamage::Base(_)) {
+            findings.add(ArchiveScrubFinding {
                 damage,
                 cause: error.to_string(),
-                lost_from: None,
+                first_unrestorable_height: None,
             });
         }
         Err(error).context("the newest base snapshot cannot be read back")
     }
 
     /// Copies the blocks of a hole; returns whether any node still has them.
-    async fn fill(&self, hole: &Hole) -> anyhow::Result<bool> {
+    async fn fill(&self, hole: &ArchiveHole) -> anyhow::Result<bool> {
         let mut outcome = Ok(false);
         let nodes = source::nodes(&self.session.registry, &self.session.options).await?;
         for source in nodes
@@ -217,17 +235,19 @@ impl Repair<'_> {
         outcome
     }
 
-    async fn copy(&self, hole: &Hole, node: &NodeId) -> anyhow::Result<()> {
+    async fn copy(&self, hole: &ArchiveHole, node: &NodeId) -> anyhow::Result<()> {
         let session = self.session;
         let last = *hole.heights.end();
         let mut writer = SegmentWriter::filling(
             session.archive.clone(),
             session.spec.clone(),
-            self.scrub.line.clone(),
+            self.scrub.ancestry.clone(),
             hole,
         );
 
-        let mut transfer = session.blocks(node, writer.begin_stream()).await?;
+        let mut transfer = session
+            .open_block_stream(node, writer.begin_stream())
+            .await?;
         let mut stream = transfer.reader(session.options.cpu_percent);
         while let Some(frame) = BlockFeedFrame::read(&mut stream)? {
             for block in frame.blocks.into_iter().map(RawBlock::from) {

@@ -2,13 +2,13 @@
 //! restart. It applies the restore's own [limits](crate::snapshot::restart::limits).
 
 use anyhow::Context;
-use axolotl_archive::{Branch, Route};
+use axolotl_archive::{ArchivedTimeline, RestoreRoute};
 use axolotl_chain::ChainEndSummary;
 use axolotl_client::output;
 use axolotl_common::{Epoch, Height};
 use axolotl_registry::backup::Contents;
 
-use super::stored::Listed;
+use super::stored::ListedArchive;
 use crate::{
     registry::backup::load_copy,
     snapshot::restart::limits::{RestartRefusal, restart_epoch},
@@ -16,7 +16,7 @@ use crate::{
 
 /// Returns the highest epoch that a restore from this archive would see. `registry` is its backup
 /// of the registry, which may have signed records that no block carries.
-pub(super) fn highest_epoch(listed: &Listed, registry: Option<&Contents>) -> Epoch {
+pub(super) fn highest_epoch(listed: &ListedArchive, registry: Option<&Contents>) -> Epoch {
     let highest_signed = |registry: &Contents| {
         let scratch = tempfile::tempdir().context("creating a directory in TMPDIR")?;
         let stored = load_copy(&registry.store, &scratch.path().join("store"))?;
@@ -39,11 +39,11 @@ pub(super) fn highest_epoch(listed: &Listed, registry: Option<&Contents>) -> Epo
 ///
 /// Epochs and governance only move forward, so every lower block is refused too.
 pub(super) fn last_refusal(
-    listed: &Listed,
-    branch: &Branch,
+    listed: &ListedArchive,
+    branch: &ArchivedTimeline,
     highest: Epoch,
 ) -> anyhow::Result<Option<RestartRefusal>> {
-    let Some(newest) = &branch.newest else {
+    let Some(newest) = &branch.newest_readable_block else {
         return Ok(None);
     };
 
@@ -51,16 +51,16 @@ pub(super) fn last_refusal(
         .branches
         .iter()
         .filter(|other| !other.is_disowned)
-        .filter(|other| other.id.epoch > branch.id.epoch)
-        .filter_map(|other| other.newest.as_ref())
+        .filter(|other| other.id.first_epoch > branch.id.first_epoch)
+        .filter_map(|other| other.newest_readable_block.as_ref())
         .next_back();
-    let stages = listed.catalog.stages(&newest.timelines);
+    let stages = listed.catalog.routes_between_bases(&newest.timelines);
 
     let refusal_at = |height: Height| {
         let position = position_at(listed, &stages, height)?;
         anyhow::Ok(restart_epoch(&position, latest.unwrap_or(newest), highest).err())
     };
-    let Some(lowest) = stages.first().map(|stage| stage.base.height()) else {
+    let Some(lowest) = stages.first().map(|stage| stage.base_snapshot.height()) else {
         return Ok(None);
     };
     let Some(mut refusal) = refusal_at(lowest)? else {
@@ -85,15 +85,20 @@ pub(super) fn last_refusal(
 /// The archive has whole positions only at bases and at the ends of segments. In between, this
 /// assumes the governance of the base, and so may refuse a few blocks that a restore accepts.
 fn position_at(
-    listed: &Listed,
-    stages: &[Route],
+    listed: &ListedArchive,
+    stages: &[RestoreRoute],
     height: Height,
 ) -> anyhow::Result<ChainEndSummary> {
-    let stage = stages.iter().rfind(|stage| stage.base.height() <= height);
+    let stage = stages
+        .iter()
+        .rfind(|stage| stage.base_snapshot.height() <= height);
     let stage = stage.context("the block is below every base snapshot")?;
-    let mut position = stage.base.holdings.chain_end.clone();
+    let mut position = stage.base_snapshot.holdings.chain_end.clone();
 
-    let leg = stage.legs.iter().find(|(_, last)| height <= *last);
+    let leg = stage
+        .segments_with_last_height
+        .iter()
+        .find(|(_, last)| height <= *last);
     if let Some((segment, _)) = leg.filter(|_| height > position.height)
         && let Some((end, blocks)) = listed.archive.intact_segment(segment)?
     {

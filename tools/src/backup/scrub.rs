@@ -6,7 +6,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use axolotl_archive::{Base, Damage, Finding};
+use axolotl_archive::{ArchiveDamage, ArchiveScrubFinding, Base};
 use axolotl_chain::TimelineAncestry;
 use axolotl_client::output;
 use axolotl_common::{
@@ -16,7 +16,7 @@ use axolotl_common::{
 use axolotl_service::duty_cycle::DutyCycle;
 use parking_lot::Mutex;
 
-use super::session::Session;
+use super::session::ArchiveSession;
 
 /// How fast a scrub reads. Requests count as bytes too, which limits a scrub to 20 objects a
 /// second.
@@ -30,29 +30,29 @@ const MIN_WAIT: Duration = Duration::from_millis(20);
 const MAX_FINDINGS: usize = 1_000;
 
 /// Limits a reader to [`BYTES_PER_SECOND`], and to its share of a core.
-pub(super) struct Pace {
-    cycle: RefCell<DutyCycle>,
+pub(super) struct ScrubThrottle {
+    duty_cycle: RefCell<DutyCycle>,
     wait_owed: Cell<Duration>,
     /// How long all reads so far take at the permitted rate.
-    paced_duration: Cell<Duration>,
+    total_paced_duration: Cell<Duration>,
 }
 
-impl Pace {
+impl ScrubThrottle {
     pub(super) fn new(cpu_percent: u8) -> Self {
         Self {
-            cycle: DutyCycle::new(cpu_percent).into(),
+            duty_cycle: DutyCycle::new(cpu_percent).into(),
             wait_owed: Cell::default(),
-            paced_duration: Cell::default(),
+            total_paced_duration: Cell::default(),
         }
     }
 
     /// Accounts for bytes that were read, and blocks the thread if a wait is due.
     pub(super) fn read(&self, bytes: usize) {
         let cost = Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND);
-        self.paced_duration.update(|total| total + cost);
+        self.total_paced_duration.update(|total| total + cost);
         self.wait_owed.update(|owed| owed + cost);
         if self.wait_owed.get() >= MIN_WAIT {
-            self.cycle
+            self.duty_cycle
                 .borrow_mut()
                 .rest(|pause| thread::park_timeout(pause.max(self.wait_owed.take())));
         }
@@ -62,31 +62,31 @@ impl Pace {
 /// A finding that is not repaired yet.
 #[derive(Clone)]
 pub(super) struct PendingRepair {
-    pub(super) finding: Finding,
+    pub(super) finding: ArchiveScrubFinding,
     pub(super) found_at_unix_secs: u64,
     pub(super) last_repair_failure: Option<String>,
 }
 
 /// What the scrub knows about one open archive.
 #[derive(Default)]
-pub(super) struct Findings(Mutex<ScrubState>);
+pub(super) struct ScrubFindings(Mutex<ScrubState>);
 
 #[derive(Default)]
 struct ScrubState {
-    pending: Vec<PendingRepair>,
+    pending_repairs: Vec<PendingRepair>,
     last_verified_block: Option<VerifiedArchiveBlock>,
     /// The last base that a repair has read back. Without this, a repair that keeps failing would
     /// download the base on every attempt.
-    intact_base_id: Option<String>,
+    last_verified_base_id: Option<String>,
     /// The block at which the next pass continues with the packs.
-    next_pack_height: Option<Height>,
+    next_pack_to_scrub: Option<Height>,
 }
 
-impl Findings {
+impl ScrubFindings {
     /// Adds a finding, or updates the finding about the same damage. Returns `false` if there is no
     /// room.
-    pub(super) fn add(&self, finding: Finding) -> bool {
-        let pending = &mut self.0.lock().pending;
+    pub(super) fn add(&self, finding: ArchiveScrubFinding) -> bool {
+        let pending = &mut self.0.lock().pending_repairs;
         if let Some(entry) = pending
             .iter_mut()
             .find(|entry| entry.finding.damage == finding.damage)
@@ -109,68 +109,74 @@ impl Findings {
     }
 
     pub(super) fn pending(&self) -> Vec<PendingRepair> {
-        self.0.lock().pending.clone()
+        self.0.lock().pending_repairs.clone()
     }
 
-    pub(super) fn update(&self, damage: &Damage, change: impl FnMut(&mut PendingRepair)) {
+    pub(super) fn update(&self, damage: &ArchiveDamage, change: impl FnMut(&mut PendingRepair)) {
         self.0
             .lock()
-            .pending
+            .pending_repairs
             .iter_mut()
             .filter(|entry| entry.finding.damage == *damage)
             .for_each(change);
     }
 
-    pub(super) fn remove(&self, damage: &Damage) {
+    pub(super) fn remove(&self, damage: &ArchiveDamage) {
         self.0
             .lock()
-            .pending
+            .pending_repairs
             .retain(|entry| entry.finding.damage != *damage);
     }
 
     /// Returns whether a base is known to be intact or to be faulty; `None` if it must be read.
     pub(super) fn is_intact(&self, base: &Base) -> Option<bool> {
         let state = self.0.lock();
-        let part = Damage::Base(base.clone().into());
-        let faults = [Damage::Unreadable(part.clone().into()), part];
+        let part = ArchiveDamage::Base(base.clone().into());
+        let faults = [ArchiveDamage::Unreadable(part.clone().into()), part];
         if state
-            .pending
+            .pending_repairs
             .iter()
             .any(|entry| faults.contains(&entry.finding.damage))
         {
             return Some(false);
         }
-        (state.intact_base_id.as_ref() == Some(&base.id)).then_some(true)
+        (state.last_verified_base_id.as_ref() == Some(&base.id)).then_some(true)
     }
 
     pub(super) fn note_intact(&self, base: &Base) {
-        self.0.lock().intact_base_id = Some(base.id.clone());
+        self.0.lock().last_verified_base_id = Some(base.id.clone());
     }
 
     /// Adds the findings to a report. Damage counts as a failure while it prevents a restore of the
     /// newest block, or once its repair has failed.
-    pub(super) fn amend(&self, progress: &mut ArchiverReport, url: &str) {
+    pub(super) fn add_to_report(&self, progress: &mut ArchiverReport, url: &str) {
         let state = self.0.lock();
         progress
             .last_verified_block
             .clone_from(&state.last_verified_block);
 
         // A restore cannot bring back the blocks in or below a damaged pack.
-        for entry in &state.pending {
-            if let Damage::Pack(pack) = &entry.finding.damage {
-                progress.oldest_block = progress.oldest_block.max(Some(pack.0.last.next()));
+        for entry in &state.pending_repairs {
+            if let ArchiveDamage::Pack(pack) = &entry.finding.damage {
+                progress.oldest_block = progress.oldest_block.max(Some(pack.0.last_height.next()));
             }
         }
 
         // Of the findings that count as failures, report the one whose loss starts at the lowest
         // block.
         let worst = state
-            .pending
+            .pending_repairs
             .iter()
             .filter(|entry| {
-                entry.finding.lost_from.is_some() || entry.last_repair_failure.is_some()
+                entry.finding.first_unrestorable_height.is_some()
+                    || entry.last_repair_failure.is_some()
             })
-            .min_by_key(|entry| entry.finding.lost_from.unwrap_or(Height(u64::MAX)));
+            .min_by_key(|entry| {
+                entry
+                    .finding
+                    .first_unrestorable_height
+                    .unwrap_or(Height(u64::MAX))
+            });
         if let Some(PendingRepair {
             finding,
             last_repair_failure,
@@ -183,18 +189,18 @@ impl Findings {
                     format!("its repair failed: {why}")
                 });
             progress.failure = Some(format!("{url}: {}; {repair}", finding.cause));
-            progress.first_unrestorable_block = finding.lost_from;
+            progress.first_unrestorable_block = finding.first_unrestorable_height;
             progress
                 .newest_restorable_block
-                .take_if(|_| finding.lost_from.is_some());
+                .take_if(|_| finding.first_unrestorable_height.is_some());
         }
     }
 }
 
 /// Reads the archive up to block `end`. Returns the pause that keeps the scrub within its cost.
-pub(super) fn pass(session: &Session, line: &TimelineAncestry, end: Height) -> Duration {
-    let pace = Pace::new(session.options.cpu_percent);
-    let findings = &session.findings;
+pub(super) fn pass(session: &ArchiveSession, line: &TimelineAncestry, end: Height) -> Duration {
+    let pace = ScrubThrottle::new(session.options.cpu_percent);
+    let findings = &session.scrub_findings;
     let read = |bytes| pace.read(bytes);
     let scrub = session.scrub(line, &read);
 
@@ -219,11 +225,11 @@ pub(super) fn pass(session: &Session, line: &TimelineAncestry, end: Height) -> D
         .elapsed()
         .unwrap_or_default()
         .as_micros() as u64;
-    let next_pack = findings.0.lock().next_pack_height;
+    let next_pack = findings.0.lock().next_pack_to_scrub;
     let outcome = outcome.and_then(|()| {
         let from = next_pack.unwrap_or(Height(now % end.0.max(1)));
         let next = scrub.packs(from, &mut |finding| _ = findings.add(finding))?;
-        findings.0.lock().next_pack_height = Some(next.unwrap_or_default());
+        findings.0.lock().next_pack_to_scrub = Some(next.unwrap_or_default());
         Ok(())
     });
     if let Err(error) = &outcome {
@@ -235,5 +241,5 @@ pub(super) fn pass(session: &Session, line: &TimelineAncestry, end: Height) -> D
     } else {
         1
     };
-    pace.paced_duration.get() * pause_factor
+    pace.total_paced_duration.get() * pause_factor
 }

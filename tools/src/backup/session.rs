@@ -5,8 +5,8 @@ use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context, ensure};
 use axolotl_archive::{
-    Archive, ArchiveError, Base, Catalog, FrontierWatch, Scrub, Store, TimelineId, record_packs,
-    retain,
+    Archive, ArchiveCatalog, ArchiveEndWatcher, ArchiveError, ArchiveScrubber, ArchiveStore, Base,
+    TimelineId, record_packs, retain,
 };
 use axolotl_chain::{SnapshotContents, Timeline, TimelineAncestry};
 use axolotl_client::{output, registry::RegistryClient};
@@ -25,9 +25,9 @@ use tokio::time::Instant;
 
 use super::{
     TakeArgs, packing,
-    scrub::Findings,
+    scrub::ScrubFindings,
     single::{CHAIN, GENESIS, REGISTRY},
-    source::{self, OTHER_PASSWORD, Transfer},
+    source::{self, OTHER_PASSWORD, ThrottledDownload},
     stored::growing_timelines,
 };
 
@@ -35,14 +35,14 @@ use super::{
 const STREAM_STALL_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// An open archive and its chain. Its methods block the calling thread.
-pub(super) struct Session {
+pub(super) struct ArchiveSession {
     pub(super) archive: Arc<Archive>,
     pub(super) spec: Arc<ChainSpec>,
     pub(super) registry: RegistryClient,
     pub(super) options: TakeArgs,
-    pub(super) findings: Arc<Findings>,
+    pub(super) scrub_findings: Arc<ScrubFindings>,
     password: Password,
-    frontier_watch: Mutex<FrontierWatch>,
+    frontier_watch: Mutex<ArchiveEndWatcher>,
     /// Held during retention, which several threads start, and while a manifest is written again.
     retention_lock: Mutex<()>,
 }
@@ -51,29 +51,29 @@ pub(super) struct Session {
 #[derive(Debug, thiserror::Error)]
 #[error(
     "this chain's timeline {} is disowned, so {}",
-    .0.epoch,
+    .0.first_epoch,
     disowned::advice(&.0.mark())
 )]
-pub(super) struct Disowned(pub(super) TimelineId);
+pub(super) struct TimelineDisowned(pub(super) TimelineId);
 
 /// A base that was just stored.
-pub(super) struct NewBase {
+pub(super) struct NewlyStoredBase {
     pub(super) base: Base,
     pub(super) contents: SnapshotContents,
     pub(super) summary: BackupSummary,
 }
 
-impl Session {
+impl ArchiveSession {
     /// Opens the chain's archive, or starts a new one. If the registry remembers an archive, this
     /// one must have the same fingerprint.
     pub(super) async fn open(
         registry: RegistryClient,
-        store: Store,
+        store: ArchiveStore,
         known_fingerprint: Option<Hash>,
         password: Password,
         options: TakeArgs,
     ) -> anyhow::Result<Self> {
-        let spec = source::spec(&registry).await?;
+        let spec = source::fetch_chain_spec(&registry).await?;
         if known_fingerprint.is_none() && !Archive::exists(&store)? {
             // Try the password on the registry's backup first, so that a new archive is not
             // encrypted with a mistyped password.
@@ -88,13 +88,13 @@ impl Session {
 
         let archive = Arc::new(archive);
         let session = Self {
-            frontier_watch: FrontierWatch::new(Arc::clone(&archive)).into(),
+            frontier_watch: ArchiveEndWatcher::new(Arc::clone(&archive)).into(),
             archive,
             spec,
             registry,
             options,
             password,
-            findings: Arc::default(),
+            scrub_findings: Arc::default(),
             retention_lock: Mutex::default(),
         };
         if !session.archive.has_genesis()? {
@@ -106,7 +106,7 @@ impl Session {
     pub(super) async fn save_genesis(&self) -> anyhow::Result<()> {
         self.check_chain().await?;
         let mut document =
-            Transfer::new(self.registry.get("/genesis").await?, GENESIS, &self.options);
+            ThrottledDownload::new(self.registry.get("/genesis").await?, GENESIS, &self.options);
         self.archive.put_genesis(&mut document.reader(100))??;
         Ok(())
     }
@@ -122,31 +122,39 @@ impl Session {
     }
 
     /// Opens a node's stream of blocks.
-    pub(super) async fn blocks(&self, node: &NodeId, from: Height) -> anyhow::Result<Transfer> {
+    pub(super) async fn open_block_stream(
+        &self,
+        node: &NodeId,
+        from: Height,
+    ) -> anyhow::Result<ThrottledDownload> {
         let mut transfer = self.stream(node, &format!("from={from}")).await?;
         transfer.stall_timeout = STREAM_STALL_TIMEOUT;
         Ok(transfer)
     }
 
     /// Opens a node's stream of blocks with their results.
-    pub(super) async fn history(&self, node: &NodeId, from: Height) -> anyhow::Result<Transfer> {
+    pub(super) async fn open_history_stream(
+        &self,
+        node: &NodeId,
+        from: Height,
+    ) -> anyhow::Result<ThrottledDownload> {
         self.stream(node, &format!("from={from}&receipts=true"))
             .await
     }
 
-    async fn stream(&self, node: &NodeId, query: &str) -> anyhow::Result<Transfer> {
+    async fn stream(&self, node: &NodeId, query: &str) -> anyhow::Result<ThrottledDownload> {
         let path = format!(
             "/nodes/{node}/blocks?{query}&cpu_percent={}",
             self.options.cpu_percent
         );
-        Ok(Transfer::new(
+        Ok(ThrottledDownload::new(
             self.registry.get(&path).await?,
             "the blocks",
             &self.options,
         ))
     }
 
-    pub(super) fn watch(&self) -> MutexGuard<'_, FrontierWatch> {
+    pub(super) fn watch(&self) -> MutexGuard<'_, ArchiveEndWatcher> {
         self.frontier_watch.lock()
     }
 
@@ -161,7 +169,7 @@ impl Session {
 
         let mut growing_timeline = None;
         loop {
-            let archive_end = Some(self.watch().look(status.epoch)?);
+            let archive_end = Some(self.watch().poll_end(status.epoch)?);
             let progress = ArchiverReport {
                 archive_end,
                 archive_identity: Some(archive),
@@ -169,7 +177,8 @@ impl Session {
                 ..Default::default()
             };
             let response = self.registry.post("/backup/progress", &progress).await?;
-            let receipt: ArchiverReportResponse = self.registry.whole(response).await?.json()?;
+            let receipt: ArchiverReportResponse =
+                self.registry.read_body(response).await?.json()?;
 
             // Ignore the request to disown once it has been refused, because a registry of release
             // 0.6 keeps repeating it.
@@ -177,7 +186,8 @@ impl Session {
                 .timeline_to_disown
                 .filter(|_| growing_timeline.is_none());
             let latest = self.watch().timeline();
-            let Some(timeline) = latest.filter(|latest| Some(latest.epoch) == requested) else {
+            let Some(timeline) = latest.filter(|latest| Some(latest.first_epoch) == requested)
+            else {
                 return Ok(receipt.is_site_behind_archive);
             };
             growing_timeline = self.disown_unless_growing(timeline).await?;
@@ -187,8 +197,8 @@ impl Session {
     /// Marks the archive's latest timeline as disowned. Returns its number instead if a site still
     /// writes it.
     async fn disown_unless_growing(&self, timeline: TimelineId) -> anyhow::Result<Option<Epoch>> {
-        let number = timeline.epoch;
-        let ends = self.archive.outline()?.ends();
+        let number = timeline.first_epoch;
+        let ends = self.archive.merged_catalog()?.timeline_ends();
         let growing = growing_timelines(&self.archive, &self.spec, &ends, Instant::now()).await?;
         if growing.contains(&timeline) {
             output::note(&format!(
@@ -204,7 +214,7 @@ impl Session {
     }
 
     /// Returns the current timeline of a chain if the archive has it marked as disowned.
-    pub(super) fn disowned(
+    pub(super) fn disowned_timeline(
         &self,
         line: &TimelineAncestry,
     ) -> Result<Option<TimelineId>, ArchiveError> {
@@ -225,7 +235,7 @@ impl Session {
 
     /// Stores a base. It leaves the older blocks to the packs, unless the nodes' release is too old
     /// for packs.
-    pub(super) async fn take_base(&self) -> anyhow::Result<NewBase> {
+    pub(super) async fn take_base(&self) -> anyhow::Result<NewlyStoredBase> {
         match Box::pin(self.upload_base()).await {
             Err(error) if matches!(error.downcast_ref(), Some(ArchiveError::PartsTooSmall)) => {
                 output::note(&format!(
@@ -237,17 +247,17 @@ impl Session {
         }
     }
 
-    async fn upload_base(&self) -> anyhow::Result<NewBase> {
+    async fn upload_base(&self) -> anyhow::Result<NewlyStoredBase> {
         let options = &TakeArgs {
             state_only: !packing::is_unsupported(self).await,
             ..self.options.clone()
         };
         let store_base = async |snapshot| {
-            let mut snapshot = Transfer::new(snapshot, CHAIN, options);
+            let mut snapshot = ThrottledDownload::new(snapshot, CHAIN, options);
             let stored = self
                 .archive
                 .put_base(&self.spec, &mut snapshot.reader(options.cpu_percent))?;
-            Ok((stored.context(CHAIN)?, snapshot.bytes))
+            Ok((stored.context(CHAIN)?, snapshot.received_bytes))
         };
         let (source, ((base, contents), bytes)) =
             source::snapshot(&self.registry, options, self.spec.origin(), store_base).await?;
@@ -259,7 +269,7 @@ impl Session {
             source_node: source,
             size_bytes: bytes,
         };
-        Ok(NewBase {
+        Ok(NewlyStoredBase {
             base,
             contents,
             summary,
@@ -271,13 +281,13 @@ impl Session {
         &'a self,
         line: &'a TimelineAncestry,
         pace: &'a dyn Fn(usize),
-    ) -> Scrub<'a> {
-        Scrub {
+    ) -> ArchiveScrubber<'a> {
+        ArchiveScrubber {
             archive: &self.archive,
             spec: &self.spec,
-            line,
-            keep: self.options.keep,
-            pace,
+            ancestry: line,
+            retained_base_count: self.options.keep,
+            on_bytes_read: pace,
         }
     }
 
@@ -285,7 +295,7 @@ impl Session {
     pub(super) fn record_packs(
         &self,
         line: &TimelineAncestry,
-        catalog: &mut Catalog,
+        catalog: &mut ArchiveCatalog,
     ) -> Result<(), ArchiveError> {
         // Retention can hold the lock for hours, so take the lock only if there is something to
         // write.
@@ -298,7 +308,7 @@ impl Session {
     }
 
     /// Applies `--keep`. A failure is a warning, since nothing is lost by it.
-    pub(super) fn retain(&self, line: &TimelineAncestry) {
+    pub(super) fn apply_retention(&self, line: &TimelineAncestry) {
         let _guard = self.retention_lock.lock();
         if let Some(keep) = self.options.keep
             && let Err(error) = retain(&self.archive, line, keep)
@@ -314,8 +324,8 @@ async fn registry_backup(
     password: &Password,
     options: &TakeArgs,
 ) -> anyhow::Result<(Vec<u8>, bool)> {
-    let response = source::own_backup(registry, Some(password)).await?;
-    let mut transfer = Transfer::new(response, REGISTRY, options);
+    let response = source::request_registry_backup(registry, Some(password)).await?;
+    let mut transfer = ThrottledDownload::new(response, REGISTRY, options);
     let mut backup = Vec::new();
     while let Some(chunk) = transfer.chunk().await? {
         backup.extend_from_slice(&chunk);

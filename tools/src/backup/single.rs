@@ -33,7 +33,7 @@ use tokio::{
     sync::oneshot,
 };
 
-use crate::snapshot::Verified;
+use crate::snapshot::VerifiedSnapshot;
 use crate::snapshot::restart::{check_authority, read_json};
 
 pub(crate) const CHAIN: &str = "chain.snapshot";
@@ -120,9 +120,9 @@ impl Manifest {
 
 /// The directory of a backup, complete or not.
 #[derive(Clone, Debug)]
-pub(crate) struct Single(PathBuf);
+pub(crate) struct SingleBackupDir(PathBuf);
 
-impl Single {
+impl SingleBackupDir {
     pub(crate) fn at(path: &Path) -> Self {
         Self(path.to_owned())
     }
@@ -161,7 +161,7 @@ impl Single {
     pub(super) async fn read_genesis(&self, scratch: PathBuf) -> anyhow::Result<Arc<ChainSpec>> {
         let path = self.file(GENESIS);
         let _spinner = output::spinner("reading the genesis").with_finish(CLEAR);
-        detached(move || {
+        run_detached(move || {
             // Ignore a failure to lower the priority: the thread then merely delays other work.
             let _ = rustix::process::nice(GENESIS_NICENESS);
             let head = read_genesis(&path, &scratch)?;
@@ -235,19 +235,25 @@ impl Single {
         let bar = output::long_bar(length).with_message("verifying");
         let file = bar.with_finish(CLEAR).wrap_read(file);
 
-        detached(move || {
+        run_detached(move || {
             let cycle = DutyCycle::new(cpu_percent);
-            let (contents, records) =
-                verify_epochs(&spec, &mut ThrottledReader { file, cycle }).context(CHAIN)?;
+            let (contents, records) = verify_epochs(
+                &spec,
+                &mut ThrottledReader {
+                    file,
+                    duty_cycle: cycle,
+                },
+            )
+            .context(CHAIN)?;
             let mut timelines = TimelineAncestry::default();
             for signed in &records {
                 timelines.note_record(&spec.chain, &signed.record);
             }
 
-            let verified = Verified {
+            let verified = VerifiedSnapshot {
                 spec,
                 contents,
-                records,
+                epoch_records: records,
             };
             if let Some(appointment) = &appointment {
                 verified
@@ -264,7 +270,7 @@ impl Single {
 pub(crate) const CLEAR: indicatif::ProgressFinish = indicatif::ProgressFinish::AndClear;
 
 /// Runs long work on a thread for which an interrupted command does not wait.
-pub(super) async fn detached<T: Send + 'static>(
+pub(super) async fn run_detached<T: Send + 'static>(
     work: impl FnOnce() -> anyhow::Result<T> + Send + 'static,
 ) -> anyhow::Result<T> {
     // The thread gets a separate runtime. The command's own runtime may shut down while the thread
@@ -288,12 +294,12 @@ pub(super) async fn detached<T: Send + 'static>(
 /// Pauses a reader between its reads.
 struct ThrottledReader<R> {
     file: R,
-    cycle: DutyCycle,
+    duty_cycle: DutyCycle,
 }
 
 impl<R: Read> Read for ThrottledReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.cycle.rest(thread::park_timeout);
+        self.duty_cycle.rest(thread::park_timeout);
         self.file.read(buffer)
     }
 }

@@ -8,9 +8,9 @@ use std::{
 };
 
 use anyhow::{Context, anyhow, bail, ensure};
-use axolotl_archive::{ArchiveError, SpaceError};
+use axolotl_archive::{ArchiveError, BackupSpaceError};
 use axolotl_client::{
-    http::cause,
+    http::describe_error,
     output,
     registry::{RegistryClient, RegistryRefusal},
 };
@@ -34,7 +34,7 @@ use tokio::{
 };
 
 use super::{TakeArgs, single::CLEAR};
-pub(super) use crate::history::{is_absent, spec};
+pub(super) use crate::history::{fetch_chain_spec, is_not_found};
 
 /// A transfer fails if no byte arrives for this long. The timeout covers a node that waits 30 s for
 /// its checkpoint, and then pauses to limit its CPU use.
@@ -48,35 +48,35 @@ const MAX_SOURCES: usize = 4;
 pub(super) const OTHER_PASSWORD: &str = "the password is not the one in the registry's BACKUP_PASSWORD_FILE, and would not restore this backup";
 
 /// A rate-limited download of a response's body.
-pub(super) struct Transfer {
+pub(super) struct ThrottledDownload {
     response: Response,
-    name: &'static str,
+    display_name: &'static str,
     max_bytes_per_second: u64,
     next_read_at: Instant,
     spinner: ProgressBar,
     pub(super) stall_timeout: Duration,
     /// The number of bytes received so far.
-    pub(super) bytes: u64,
+    pub(super) received_bytes: u64,
 }
 
-impl Transfer {
+impl ThrottledDownload {
     pub(super) fn new(response: Response, name: &'static str, options: &TakeArgs) -> Self {
         let spinner = output::spinner(name).with_finish(CLEAR);
         Self {
             response,
-            name,
+            display_name: name,
             max_bytes_per_second: options.max_rate,
             next_read_at: Instant::now(),
             spinner,
             stall_timeout: STALL_TIMEOUT,
-            bytes: 0,
+            received_bytes: 0,
         }
     }
 
     /// Returns the next chunk as soon as the rate limit allows, or `None` at the end of the body.
     pub(super) async fn chunk(&mut self) -> anyhow::Result<Option<Bytes>> {
-        let name = self.name;
-        let size = DecimalBytes(self.bytes);
+        let name = self.display_name;
+        let size = DecimalBytes(self.received_bytes);
         self.spinner.set_message(format!("{name}: {size}"));
 
         sleep_until(self.next_read_at).await;
@@ -84,10 +84,11 @@ impl Transfer {
             .await
             .ok();
         let chunk = chunk.with_context(|| format!("{name} stalled after {size}"))?;
-        let chunk = chunk.map_err(|e| anyhow!("{name} broke off after {size}: {}", cause(&e)))?;
+        let chunk =
+            chunk.map_err(|e| anyhow!("{name} broke off after {size}: {}", describe_error(&e)))?;
 
         let length = chunk.as_ref().map_or(0, Bytes::len);
-        self.bytes += length as u64;
+        self.received_bytes += length as u64;
 
         // Delay the next read by the time that this chunk takes at the maximum rate.
         self.next_read_at = self.next_read_at.max(Instant::now() - MAX_BURST)
@@ -98,41 +99,41 @@ impl Transfer {
     /// Returns a blocking reader, which pauses so that its caller uses at most `cpu_percent` of a
     /// core.
     pub(super) fn reader(&mut self, cpu_percent: u8) -> impl Read {
-        BlockingReader {
-            transfer: self,
-            unread: Bytes::new(),
+        BlockingDownloadReader {
+            download: self,
+            unread_chunk: Bytes::new(),
             duty_cycle: DutyCycle::new(cpu_percent),
         }
     }
 }
 
-struct BlockingReader<'a> {
-    transfer: &'a mut Transfer,
+struct BlockingDownloadReader<'a> {
+    download: &'a mut ThrottledDownload,
     /// The rest of the last chunk.
-    unread: Bytes,
+    unread_chunk: Bytes,
     duty_cycle: DutyCycle,
 }
 
-impl Read for BlockingReader<'_> {
+impl Read for BlockingDownloadReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.unread.is_empty() {
+        while self.unread_chunk.is_empty() {
             let next = self.duty_cycle.rest(|pause| {
                 thread::park_timeout(pause);
-                block_in_place(|| Handle::current().block_on(self.transfer.chunk()))
+                block_in_place(|| Handle::current().block_on(self.download.chunk()))
             });
             match next.map_err(io::Error::other)? {
-                Some(chunk) => self.unread = chunk,
+                Some(chunk) => self.unread_chunk = chunk,
                 None => break,
             }
         }
 
-        (&mut self.unread).reader().read(buffer)
+        (&mut self.unread_chunk).reader().read(buffer)
     }
 }
 
 #[derive(Debug, thiserror::Error)]
 #[error("no approved node is healthy; see `axolotl status`, or name one with --source")]
-pub(super) struct NoSource;
+pub(super) struct NoHealthySourceNode;
 
 /// Returns the nodes that may provide the chain, at least one, in the registry's order.
 pub(super) async fn nodes(
@@ -152,7 +153,7 @@ pub(super) async fn nodes(
         return Ok(vec![listed.unwrap_or(unlisted)]);
     }
 
-    ensure!(!sources.is_empty(), NoSource);
+    ensure!(!sources.is_empty(), NoHealthySourceNode);
     Ok(sources)
 }
 
@@ -202,7 +203,7 @@ pub(super) async fn snapshot<T>(
         let attempt = async { store_and_verify(registry.get(&path).await?).await };
         let error = match attempt.await {
             Ok(stored) => return Ok((node, stored)),
-            Err(error) if error.is::<SpaceError>() || error.is::<ArchiveError>() => {
+            Err(error) if error.is::<BackupSpaceError>() || error.is::<ArchiveError>() => {
                 return Err(error);
             }
             Err(error) => error_chain(error.as_ref()),
@@ -250,7 +251,7 @@ pub(super) async fn report(
 
 /// Requests the registry's backup of itself. The password is sent only if the registry has none of
 /// its own, and only over its control socket.
-pub(super) async fn own_backup(
+pub(super) async fn request_registry_backup(
     registry: &RegistryClient,
     password: Option<&Password>,
 ) -> anyhow::Result<Response> {

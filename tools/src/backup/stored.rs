@@ -13,24 +13,24 @@ use std::{
 
 use anyhow::{Context, ensure};
 use axolotl_archive::{
-    Archive, ArchiveError, Branch, Catalog, Credentials, CredentialsError, Store, TimelineId,
-    Verifier,
+    Archive, ArchiveCatalog, ArchiveError, ArchiveStore, ArchiveVerifier, ArchivedTimeline,
+    BucketCredentials, CredentialsError, TimelineId,
 };
 use axolotl_client::{
-    output::{self, Usage},
+    output::{self, UsageError},
     password::PasswordArgs,
 };
 use axolotl_common::{BlockRanges, Epoch, Height};
 use axolotl_files::At;
 use axolotl_ledger::ChainSpec;
 use axolotl_service::{backup_url::BackupUrl, password::Password};
-use axolotl_settings::{Finding, Problem, Role, Sources, Values};
+use axolotl_settings::{Role, SettingFinding, SettingProblem, SettingSources, Values};
 use clap::Args;
 use tokio::time::{Instant, sleep_until};
 
 use super::{
     follow::SEGMENT_INTERVAL,
-    single::{CLEAR, MANIFEST, Single},
+    single::{CLEAR, MANIFEST, SingleBackupDir},
     target,
 };
 use crate::snapshot::genesis_of;
@@ -54,7 +54,7 @@ impl AccessArgs {
     pub(crate) fn password(&self) -> anyhow::Result<Password> {
         ensure!(
             self.password_file.is_some() || std::io::stdin().is_terminal(),
-            Usage(NEEDS_PASSWORD.to_owned())
+            UsageError(NEEDS_PASSWORD.to_owned())
         );
 
         PasswordArgs {
@@ -68,8 +68,8 @@ impl AccessArgs {
     pub(super) fn credentials(
         &self,
         url: &BackupUrl,
-        sources: &Sources,
-    ) -> Result<Credentials, ArchiveError> {
+        sources: &SettingSources,
+    ) -> Result<BucketCredentials, ArchiveError> {
         let file = self
             .credentials_file
             .as_deref()
@@ -81,13 +81,13 @@ impl AccessArgs {
 /// Reads credentials with the settings that the registry gives its archiver.
 fn read_credentials(
     file: Option<&Path>,
-    sources: &Sources,
-) -> Result<Credentials, CredentialsError> {
-    Credentials::read(file, &|name| Some(sources.get(Role::Registry, name)?.text))
+    sources: &SettingSources,
+) -> Result<BucketCredentials, CredentialsError> {
+    BucketCredentials::read(file, &|name| Some(sources.get(Role::Registry, name)?.text))
 }
 
 /// Returns why the archiver of a registry with these values could not use its credentials file.
-pub fn credentials_fault(values: &Values, sources: &Sources) -> Option<String> {
+pub fn credentials_fault(values: &Values, sources: &SettingSources) -> Option<String> {
     const FILE: &str = "BACKUP_CREDENTIALS_FILE";
     let BackupUrl::Bucket(bucket) = values.get("BACKUP_URL")?.text.parse().ok()? else {
         return None;
@@ -101,7 +101,10 @@ pub fn credentials_fault(values: &Values, sources: &Sources) -> Option<String> {
 
 /// Returns a warning if neither a file nor environment variables provide a bucket's credentials.
 /// This is not fatal, because a service may get its credentials elsewhere.
-pub(crate) fn missing_key(values: &Values, sources: &Sources) -> Option<Finding> {
+pub(crate) fn missing_credentials_warning(
+    values: &Values,
+    sources: &SettingSources,
+) -> Option<SettingFinding> {
     const URL: &str = "BACKUP_URL";
     let url = values
         .get(URL)
@@ -111,10 +114,10 @@ pub(crate) fn missing_key(values: &Values, sources: &Sources) -> Option<Finding>
     };
 
     let checked = read_credentials(None, sources).and_then(|found| found.check(&bucket));
-    Some(Finding {
-        name: URL.to_owned(),
+    Some(SettingFinding {
+        setting_name: URL.to_owned(),
         source: url.source.clone(),
-        problem: Problem::Entry {
+        problem: SettingProblem::Entry {
             why: checked.err()?.to_string(),
         },
         is_fatal: false,
@@ -129,8 +132,9 @@ pub(super) const NEEDS_PASSWORD: &str =
     "the backup is encrypted; name the file with its password as --password-file";
 
 /// Parses a backup's location from a command-line argument.
-pub(crate) fn url_of(argument: &Path) -> Result<BackupUrl, Usage> {
-    BackupUrl::of_argument(argument).map_err(|why| Usage(format!("the backup's location: {why}")))
+pub(crate) fn url_of(argument: &Path) -> Result<BackupUrl, UsageError> {
+    BackupUrl::from_argument(argument)
+        .map_err(|why| UsageError(format!("the backup's location: {why}")))
 }
 
 /// Returns the directory that a URL names, unless it names an archive.
@@ -142,14 +146,14 @@ pub(crate) fn plain_directory(url: &BackupUrl) -> Option<&Path> {
 }
 
 /// Returns `directory` itself if it is a single backup, and otherwise the newest backup inside it.
-pub(crate) fn single_in(directory: &Path) -> anyhow::Result<Single> {
+pub(crate) fn newest_backup_in(directory: &Path) -> anyhow::Result<SingleBackupDir> {
     if directory.join(MANIFEST).exists() {
-        return Ok(Single::at(directory));
+        return Ok(SingleBackupDir::at(directory));
     }
 
-    let mut backups = target::all_in(directory);
+    let mut backups = target::all_backups_in(directory);
     let path = directory.display();
-    // `all_in` ignores errors, so an unreadable directory would otherwise be reported as empty.
+    // `all_backups_in` ignores errors, so an unreadable directory would otherwise be reported as empty.
     if !matches!(directory.try_exists(), Ok(false)) {
         fs::read_dir(directory).at("list", directory)?;
     }
@@ -166,28 +170,28 @@ pub(crate) fn single_in(directory: &Path) -> anyhow::Result<Single> {
         .pop()
         .ok_or(ArchiveError::NoArchive)
         .with_context(|| path.to_string())?;
-    Ok(Single::at(&directory.join(newest.name)))
+    Ok(SingleBackupDir::at(&directory.join(newest.name)))
 }
 
 /// An archive, and what it held when it was opened.
-pub(crate) struct Listed {
+pub(crate) struct ListedArchive {
     pub(crate) archive: Arc<Archive>,
-    pub(crate) catalog: Catalog,
-    pub(crate) branches: Vec<Branch>,
+    pub(crate) catalog: ArchiveCatalog,
+    pub(crate) branches: Vec<ArchivedTimeline>,
     /// The objects that were found missing or damaged.
-    pub(crate) lost: Vec<ArchiveError>,
+    pub(crate) lost_objects: Vec<ArchiveError>,
 }
 
-impl Listed {
+impl ListedArchive {
     /// Opens an archive and lists its contents. Prints a warning for each request that is retried.
     pub(crate) fn open(
         url: &BackupUrl,
         access: &AccessArgs,
         password: &Password,
-        sources: &Sources,
+        sources: &SettingSources,
     ) -> anyhow::Result<Self> {
         let open = || {
-            let store = Store::open(url, &access.credentials(url, sources)?)?;
+            let store = ArchiveStore::open(url, &access.credentials(url, sources)?)?;
             Self::list(store.on_retry(note_retry), password)
         };
         open().with_context(|| url.to_string())
@@ -199,16 +203,16 @@ impl Listed {
         url: &BackupUrl,
         access: &AccessArgs,
         password: &Password,
-        sources: &Sources,
+        sources: &SettingSources,
     ) -> anyhow::Result<Self> {
         let open = || {
-            let store = Store::append(url, &access.credentials(url, sources)?)?;
+            let store = ArchiveStore::append(url, &access.credentials(url, sources)?)?;
             Self::list(store, password)
         };
         open().with_context(|| url.to_string())
     }
 
-    fn list(store: Store, password: &Password) -> Result<Self, ArchiveError> {
+    fn list(store: ArchiveStore, password: &Password) -> Result<Self, ArchiveError> {
         let archive = Archive::open(store, password)?;
         let mut lost = Vec::new();
         let mut catalog = archive.catalog(&mut lost)?;
@@ -216,23 +220,23 @@ impl Listed {
             branches: archive.branches(&mut catalog, &mut lost)?,
             archive: Arc::new(archive),
             catalog,
-            lost,
+            lost_objects: lost,
         })
     }
 
     /// Returns the highest epoch in any of the archive's timelines.
     pub(crate) fn highest_epoch(&self) -> Epoch {
-        let first_epochs = self.branches.iter().map(|branch| branch.id.epoch);
+        let first_epochs = self.branches.iter().map(|branch| branch.id.first_epoch);
         let last_epochs = self
             .branches
             .iter()
-            .filter_map(|branch| branch.newest.as_ref())
+            .filter_map(|branch| branch.newest_readable_block.as_ref())
             .map(|newest| newest.epoch);
         first_epochs.chain(last_epochs).max().unwrap_or_default()
     }
 
     /// Writes the archive's genesis to a file, and returns the chain's specification.
-    pub(crate) fn genesis(&self, path: &Path) -> anyhow::Result<Arc<ChainSpec>> {
+    pub(crate) fn write_genesis(&self, path: &Path) -> anyhow::Result<Arc<ChainSpec>> {
         self.archive
             .copy_genesis(&mut File::create(path).at("create", path)?)?
             .at("write", path)?;
@@ -249,26 +253,29 @@ impl Listed {
     pub(crate) fn verify<T>(
         &mut self,
         spec: &Arc<ChainSpec>,
-        check: impl FnOnce(&mut Verifier<'_>) -> T,
+        check: impl FnOnce(&mut ArchiveVerifier<'_>) -> T,
     ) -> T {
         let spinner = output::spinner("verifying").with_finish(CLEAR);
         let progress = |height| spinner.set_message(format!("verifying up to block {height}"));
-        check(&mut Verifier {
+        check(&mut ArchiveVerifier {
             archive: &self.archive,
             spec,
             catalog: &mut self.catalog,
-            lost: &mut self.lost,
-            progress: &progress,
+            lost_object_errors: &mut self.lost_objects,
+            on_progress: &progress,
         })
     }
 
     /// Returns the heights at which a timeline can be restored, including the heights that it
     /// shares with its parent.
-    pub(crate) fn ranges(&self, branch: &Branch) -> Vec<RangeInclusive<Height>> {
+    pub(crate) fn restorable_ranges(
+        &self,
+        branch: &ArchivedTimeline,
+    ) -> Vec<RangeInclusive<Height>> {
         branch
-            .newest
+            .newest_readable_block
             .iter()
-            .flat_map(|newest| self.catalog.ranges(&newest.timelines))
+            .flat_map(|newest| self.catalog.restorable_ranges(&newest.timelines))
             .collect()
     }
 }
@@ -291,7 +298,7 @@ pub(crate) async fn growing_timelines(
     }
     sleep_until(deadline).await;
 
-    let mut current_ends = archive.outline()?.ends();
+    let mut current_ends = archive.merged_catalog()?.timeline_ends();
     current_ends.retain(|timeline, end| ends.get(timeline) < Some(&*end));
     Ok(current_ends.into_keys().collect())
 }
@@ -305,7 +312,7 @@ pub(super) fn lost_packs_advice(blocks: &BlockRanges) -> String {
 }
 
 /// Explains why block `wanted` cannot be restored. `good` is the last restorable height, if any.
-pub(crate) fn shortfall(good: Option<Height>, wanted: Height) -> String {
+pub(crate) fn explain_unrestorable_block(good: Option<Height>, wanted: Height) -> String {
     match good {
         Some(good) => format!(
             "block {wanted} cannot be restored, since block {} is missing or damaged. The last good height is {good}; restore it with \

@@ -3,7 +3,7 @@
 use std::{path::Path, time::SystemTime};
 
 use anyhow::anyhow;
-use axolotl_archive::SpaceError;
+use axolotl_archive::BackupSpaceError;
 use axolotl_client::{output, registry::RegistryClient};
 use axolotl_common::{Hash, encrypted::DecryptError, registry_api::BackupSummary};
 use axolotl_service::password::Password;
@@ -11,10 +11,10 @@ use reqwest::Response;
 use tokio::time::Instant;
 
 use super::{
-    Outcome, TakeArgs,
+    TakeArgs, VerifiedBackupReport,
     single::{CHAIN, GENESIS, Manifest, REGISTRY},
-    source::{self, OTHER_PASSWORD, Transfer, own_backup},
-    target::{Retention, Target},
+    source::{self, OTHER_PASSWORD, ThrottledDownload, request_registry_backup},
+    target::{BackupDestination, BackupRetention},
 };
 
 /// The HTTP header in which the registry says whether its backup holds the authority key.
@@ -26,11 +26,11 @@ pub(super) async fn take(
     directory: &Path,
     options: &TakeArgs,
     password: Option<&Password>,
-) -> anyhow::Result<Outcome> {
+) -> anyhow::Result<VerifiedBackupReport> {
     let started = Instant::now();
     let attempt = async || {
-        let attempt = Attempt {
-            target: Target::open(directory)?,
+        let attempt = BackupAttempt {
+            destination: BackupDestination::open(directory)?,
             registry,
             options,
         };
@@ -42,10 +42,11 @@ pub(super) async fn take(
     // it first in that case, and try again.
     let is_disk_full = outcome
         .as_ref()
-        .is_err_and(|error| matches!(error.downcast_ref(), Some(SpaceError::NoSpace { .. })));
+        .is_err_and(|error| matches!(error.downcast_ref(), Some(BackupSpaceError::NoSpace { .. })));
     if is_disk_full && let Some(retention) = retention(options) {
-        let spec = source::spec(registry).await?;
-        let removed = Target::lock(directory)?.make_room(&spec, options.state_only, retention);
+        let spec = source::fetch_chain_spec(registry).await?;
+        let removed =
+            BackupDestination::lock(directory)?.make_room(&spec, options.state_only, retention);
         for path in &removed {
             output::note(&format!("Removed {} to make room", path.display()));
         }
@@ -64,28 +65,28 @@ pub(super) async fn take(
     outcome
 }
 
-fn retention(options: &TakeArgs) -> Option<Retention> {
-    Some(Retention {
-        keep: options.keep?,
-        force: options.force,
+fn retention(options: &TakeArgs) -> Option<BackupRetention> {
+    Some(BackupRetention {
+        backups_to_keep: options.keep?,
+        may_remove_last_copy: options.force,
     })
 }
 
-struct Attempt<'a> {
+struct BackupAttempt<'a> {
     registry: &'a RegistryClient,
-    target: Target,
+    destination: BackupDestination,
     options: &'a TakeArgs,
 }
 
-impl Attempt<'_> {
-    async fn run(&self, password: Option<&Password>) -> anyhow::Result<Outcome> {
+impl BackupAttempt<'_> {
+    async fn run(&self, password: Option<&Password>) -> anyhow::Result<VerifiedBackupReport> {
         let time = SystemTime::now();
         let started = Instant::now();
         let registry = self.registry;
-        let partial = self.target.partial();
+        let partial = self.destination.partial();
 
         // Download and verify the small parts first, so that a wrong password is found at once.
-        let registry_backup = own_backup(registry, password).await?;
+        let registry_backup = request_registry_backup(registry, password).await?;
         let header = registry_backup.headers().get(HAS_KEY_HEADER);
         let has_key_by_header = header.map(|value| value.as_bytes() == b"true");
         let mut small_parts_bytes = self.download(registry_backup, REGISTRY).await?;
@@ -121,7 +122,7 @@ impl Attempt<'_> {
         let manifest = Manifest {
             has_authority_key: has_key.or(has_key_by_header),
             ..Manifest::new(
-                self.target.name_for(time),
+                self.destination.name_for(time),
                 time,
                 &spec,
                 &contents,
@@ -139,9 +140,10 @@ impl Attempt<'_> {
             ));
         }
 
-        let path = self.target.publish(&manifest)?;
-        let removed = retention(self.options).map(|rule| self.target.retain(&manifest, rule));
-        Ok(Outcome {
+        let path = self.destination.publish(&manifest)?;
+        let removed =
+            retention(self.options).map(|rule| self.destination.apply_retention(&manifest, rule));
+        Ok(VerifiedBackupReport {
             path,
             manifest,
             password_checked: password.is_some(),
@@ -152,13 +154,13 @@ impl Attempt<'_> {
 
     /// Writes a response's body to a file of the backup, and returns the file's size in bytes.
     async fn download(&self, response: Response, name: &'static str) -> anyhow::Result<u64> {
-        let mut file = self.target.create(name)?;
-        let mut transfer = Transfer::new(response, name, self.options);
+        let mut file = self.destination.create(name)?;
+        let mut transfer = ThrottledDownload::new(response, name, self.options);
 
         while let Some(chunk) = transfer.chunk().await? {
             file.write(&chunk)?;
         }
         file.sync()?;
-        Ok(transfer.bytes)
+        Ok(transfer.received_bytes)
     }
 }

@@ -14,14 +14,14 @@ use std::{
 };
 
 use anyhow::bail;
-use axolotl_archive::{SpaceError, check_space};
+use axolotl_archive::{BackupSpaceError, check_space};
 use axolotl_client::output;
 use axolotl_files::{At, FileError, create_private_dir, sync_dir, write_atomic};
 use axolotl_ledger::ChainSpec;
 use rustix::fs::{Advice, fadvise};
 
-pub(super) use self::retention::Retention;
-use super::single::{FILES, MANIFEST, Manifest, Single};
+pub(super) use self::retention::BackupRetention;
+use super::single::{FILES, MANIFEST, Manifest, SingleBackupDir};
 
 /// The prefix of a backup's name.
 const PREFIX: &str = "axolotl-";
@@ -33,18 +33,18 @@ const SYNC_BYTES: usize = 4 << 20;
 
 /// The locked backup directory. An unfinished backup in it is removed on drop.
 #[derive(Debug)]
-pub(super) struct Target {
+pub(super) struct BackupDestination {
     path: PathBuf,
-    partial: Single,
+    partial_backup: SingleBackupDir,
     _lock: File,
 }
 
-impl Target {
+impl BackupDestination {
     /// Creates and locks the directory, and begins a backup in it.
     pub(super) fn open(path: &Path) -> anyhow::Result<Self> {
         let target = Self::lock(path)?;
         check_space(path)?;
-        create_private_dir(target.partial.path())?;
+        create_private_dir(target.partial_backup.path())?;
         Ok(target)
     }
 
@@ -66,7 +66,7 @@ impl Target {
 
         let target = Self {
             path: path.to_owned(),
-            partial: Single::at(&path.join(PARTIAL)),
+            partial_backup: SingleBackupDir::at(&path.join(PARTIAL)),
             _lock: lock,
         };
         target.clear_partial()?;
@@ -74,20 +74,20 @@ impl Target {
     }
 
     /// Returns the unfinished backup.
-    pub(super) fn partial(&self) -> &Single {
-        &self.partial
+    pub(super) fn partial(&self) -> &SingleBackupDir {
+        &self.partial_backup
     }
 
     fn clear_partial(&self) -> Result<(), FileError> {
-        match fs::remove_dir_all(self.partial.path()) {
+        match fs::remove_dir_all(self.partial_backup.path()) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-            removed => removed.at("remove", self.partial.path()),
+            removed => removed.at("remove", self.partial_backup.path()),
         }
     }
 
     /// Creates or truncates a file of the unfinished backup.
-    pub(super) fn create(&self, name: &str) -> Result<NewFile<'_>, SpaceError> {
-        let path = self.partial.file(name);
+    pub(super) fn create(&self, name: &str) -> Result<PartialBackupFile<'_>, BackupSpaceError> {
+        let path = self.partial_backup.file(name);
         let file = File::options()
             .write(true)
             .create(true)
@@ -96,10 +96,10 @@ impl Target {
             .open(&path)
             .at("create", &path)?;
 
-        Ok(NewFile {
+        Ok(PartialBackupFile {
             file,
             path,
-            target: self,
+            destination: self,
             unsynced_bytes: 0,
         })
     }
@@ -122,22 +122,27 @@ impl Target {
     /// caller must have verified the backup.
     pub(super) fn publish(&self, manifest: &Manifest) -> anyhow::Result<PathBuf> {
         let text = serde_json::to_string_pretty(manifest)? + "\n";
-        write_atomic(&self.partial.file(MANIFEST), text.as_bytes())?;
+        write_atomic(&self.partial_backup.file(MANIFEST), text.as_bytes())?;
 
         let path = self.path.join(&manifest.name);
-        fs::rename(self.partial.path(), &path).at("rename to", &path)?;
+        fs::rename(self.partial_backup.path(), &path).at("rename to", &path)?;
         sync_dir(&self.path)?;
         Ok(path)
     }
 
     /// Applies `retention` to the backups of the same chain and kind (full or state-only) as `new`,
     /// and returns the removed paths. A failure is only a warning, since `new` is already complete.
-    pub(super) fn retain(&self, new: &Manifest, retention: Retention) -> Vec<PathBuf> {
+    pub(super) fn apply_retention(
+        &self,
+        new: &Manifest,
+        retention: BackupRetention,
+    ) -> Vec<PathBuf> {
         let mut others = backups_in(&self.path, new.summary.state_only);
         others.retain(|other| other.genesis_hash == new.genesis_hash && other.name != new.name);
         others.sort_by(|a, b| b.time.cmp(&a.time));
-        let is_intact =
-            |backup: &Manifest| Single::at(&self.path.join(&backup.name)).has_all_bytes(backup);
+        let is_intact = |backup: &Manifest| {
+            SingleBackupDir::at(&self.path.join(&backup.name)).has_all_bytes(backup)
+        };
 
         let mut removed = Vec::new();
         for (old, reason_to_keep) in retention.surplus(new, &others, is_intact) {
@@ -156,18 +161,18 @@ impl Target {
         removed
     }
 
-    /// Applies [`Self::retain`] as if the chain's newest backup of a kind had just been taken.
+    /// Applies [`Self::apply_retention`] as if the chain's newest backup of a kind had just been taken.
     pub(super) fn make_room(
         &self,
         spec: &ChainSpec,
         state_only: bool,
-        retention: Retention,
+        retention: BackupRetention,
     ) -> Vec<PathBuf> {
         let newest = backups_in(&self.path, state_only)
             .into_iter()
             .filter(|backup| backup.genesis_hash == spec.chain.genesis_hash)
             .max_by(|a, b| (&a.time, &a.name).cmp(&(&b.time, &b.name)));
-        newest.map_or_else(Vec::new, |newest| self.retain(&newest, retention))
+        newest.map_or_else(Vec::new, |newest| self.apply_retention(&newest, retention))
     }
 
     /// Removes a backup, unless its directory holds anything besides the files of a backup.
@@ -183,13 +188,13 @@ impl Target {
         }
 
         // Rename first, so that a crash cannot leave a half-deleted backup under its usual name.
-        fs::rename(path, self.partial.path()).at("remove", path)?;
+        fs::rename(path, self.partial_backup.path()).at("remove", path)?;
         sync_dir(&self.path)?;
         Ok(self.clear_partial()?)
     }
 }
 
-impl Drop for Target {
+impl Drop for BackupDestination {
     fn drop(&mut self) {
         if let Err(error) = self.clear_partial() {
             output::note(&format!("warning: {error}; the next backup removes it"));
@@ -205,7 +210,7 @@ fn backups_in(directory: &Path, state_only: bool) -> Vec<Manifest> {
         if !name.starts_with(PREFIX) || !entry.file_type().ok()?.is_dir() {
             return None;
         }
-        let manifest = Single::at(&entry.path()).manifest().ok()?;
+        let manifest = SingleBackupDir::at(&entry.path()).manifest().ok()?;
         (manifest.name == name && manifest.summary.state_only == state_only).then_some(manifest)
     };
 
@@ -214,7 +219,7 @@ fn backups_in(directory: &Path, state_only: bool) -> Vec<Manifest> {
 }
 
 /// Returns the backups of both kinds in a directory, the newest last.
-pub(crate) fn all_in(directory: &Path) -> Vec<Manifest> {
+pub(crate) fn all_backups_in(directory: &Path) -> Vec<Manifest> {
     let mut all = [false, true]
         .map(|state_only| backups_in(directory, state_only))
         .concat();
@@ -223,7 +228,7 @@ pub(crate) fn all_in(directory: &Path) -> Vec<Manifest> {
 }
 
 /// Returns when the newest backup of one kind in a directory was started.
-pub(super) fn newest(directory: &Path, state_only: bool) -> Option<SystemTime> {
+pub(super) fn newest_backup_time(directory: &Path, state_only: bool) -> Option<SystemTime> {
     backups_in(directory, state_only)
         .into_iter()
         .filter_map(|backup| humantime::parse_rfc3339(&backup.time).ok())
@@ -231,15 +236,15 @@ pub(super) fn newest(directory: &Path, state_only: bool) -> Option<SystemTime> {
 }
 
 /// A file of the unfinished backup.
-pub(super) struct NewFile<'a> {
-    target: &'a Target,
+pub(super) struct PartialBackupFile<'a> {
+    destination: &'a BackupDestination,
     path: PathBuf,
     file: File,
     unsynced_bytes: usize,
 }
 
-impl NewFile<'_> {
-    pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), SpaceError> {
+impl PartialBackupFile<'_> {
+    pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), BackupSpaceError> {
         self.file.write_all(bytes).at("write", &self.path)?;
         self.unsynced_bytes += bytes.len();
 
@@ -251,11 +256,11 @@ impl NewFile<'_> {
 
     /// Makes the written bytes durable, and checks the free space. Also drops the bytes from the
     /// page cache, so that verification reads what is really on the disk.
-    pub(super) fn sync(&mut self) -> Result<(), SpaceError> {
+    pub(super) fn sync(&mut self) -> Result<(), BackupSpaceError> {
         self.unsynced_bytes = 0;
         self.file.sync_all().at("sync", &self.path)?;
         // Ignore an error: `fadvise` is only advice, which a file system may refuse.
         let _ = fadvise(&self.file, 0, None, Advice::DontNeed);
-        check_space(&self.target.path)
+        check_space(&self.destination.path)
     }
 }

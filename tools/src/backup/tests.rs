@@ -9,7 +9,7 @@ use std::{
     },
 };
 
-use axolotl_archive::{Base, Credentials, Damage, Store};
+use axolotl_archive::{ArchiveDamage, ArchiveStore, Base, BucketCredentials};
 use axolotl_chain::{BlockFeed, Timeline, TimelineAncestry};
 use axolotl_common::{
     Hash, Height, Origin,
@@ -24,7 +24,7 @@ use tokio::{
 
 use super::{
     single::{CHAIN, MANIFEST, REGISTRY},
-    target::{PARTIAL, Retention, Target},
+    target::{BackupDestination, BackupRetention, PARTIAL},
     *,
 };
 use crate::snapshot::tests::{
@@ -68,7 +68,7 @@ impl Site {
         let site = Self {
             registry: RegistryClient::new(
                 url.parse().unwrap(),
-                axolotl_service::http_client::Trust::System,
+                axolotl_service::http_client::TlsTrust::System,
                 "the-token-of-a-test".parse().ok(),
             )
             .unwrap(),
@@ -131,7 +131,11 @@ impl Site {
         self.place.path("backups")
     }
 
-    async fn take(&self, keep: usize, password: Option<&str>) -> anyhow::Result<Outcome> {
+    async fn take(
+        &self,
+        keep: usize,
+        password: Option<&str>,
+    ) -> anyhow::Result<VerifiedBackupReport> {
         let password = password.map(|text| Password::new(text.to_owned()));
         take::take(
             &self.registry,
@@ -143,7 +147,7 @@ impl Site {
     }
 
     /// Starts an archive with all that a restore needs.
-    async fn archive(&self) -> (Session, Base) {
+    async fn archive(&self) -> (ArchiveSession, Base) {
         let genesis = self.place.path("genesis.json");
         let (_, spec) = crate::snapshot::genesis_of(&genesis).unwrap();
         let membership = serde_json::json!({
@@ -152,9 +156,10 @@ impl Site {
         self.reply("/membership", whole(membership.to_string().into_bytes()));
         self.reply("/genesis/summary", whole(fs::read(genesis).unwrap()));
         let url = BackupUrl::Directory(self.directory());
-        let store = Store::create(&url, &Credentials::default()).unwrap();
+        let store = ArchiveStore::create(&url, &BucketCredentials::default()).unwrap();
         let password = Password::new(PASSWORD.to_owned());
-        let opening = Session::open(self.registry.clone(), store, None, password, take_args(0));
+        let opening =
+            ArchiveSession::open(self.registry.clone(), store, None, password, take_args(0));
         let session = Box::pin(opening).await.unwrap();
         session.save_registry(Timeline::ORIGINAL).await.unwrap();
         let base = session.take_base().await.unwrap().base;
@@ -175,7 +180,12 @@ impl Site {
     }
 
     /// Copies a backup under another name, with a changed manifest.
-    fn copy(&self, of: &Outcome, name: &str, change: impl FnOnce(&mut Manifest)) -> PathBuf {
+    fn copy(
+        &self,
+        of: &VerifiedBackupReport,
+        name: &str,
+        change: impl FnOnce(&mut Manifest),
+    ) -> PathBuf {
         let (path, mut manifest) = (self.directory().join(name), of.manifest.clone());
         fs::create_dir(&path).unwrap();
         fs::copy(of.path.join(CHAIN), path.join(CHAIN)).unwrap();
@@ -211,7 +221,7 @@ fn failure<T: std::fmt::Debug>(outcome: anyhow::Result<T>) -> String {
 }
 
 #[test]
-fn a_node_with_fewer_blocks_is_a_source_only_where_none_has_all() {
+fn a_pruned_node_is_a_source_for_a_full_backup_only_if_no_node_has_every_block() {
     for (oldest, state_only, expected) in [
         ([900, 1, 1], false, &[2, 3][..]),
         ([900, 1, 1], true, &[1, 2, 3]),
@@ -268,7 +278,7 @@ async fn a_wrong_password_or_a_second_run_writes_nothing() {
     assert!(text.contains("the password is not the one"), "{text}");
     assert_eq!(site.listed(), [] as [PathBuf; 0]);
 
-    let running = Target::open(&site.directory()).unwrap();
+    let running = BackupDestination::open(&site.directory()).unwrap();
     let text = failure(site.take(0, None).await);
     assert!(text.contains("another backup is being written"), "{text}");
     assert!(running.partial().path().is_dir());
@@ -292,7 +302,8 @@ async fn a_registry_without_a_password_or_a_socket_is_reported_to_need_a_passwor
 #[tokio::test]
 async fn a_backup_without_the_authority_key_says_so() {
     let site = Site::new().await;
-    let warns = |outcome: &Outcome| outcome.text("is valid").contains("needs that signer");
+    let warns =
+        |outcome: &VerifiedBackupReport| outcome.text("is valid").contains("needs that signer");
     assert!(!warns(&site.take(0, None).await.unwrap()));
 
     let keyless = registry_backup::encrypt(PASSWORD, None, b"{}");
@@ -346,15 +357,15 @@ async fn retention_spares_backups_with_blocks_that_the_new_one_lacks() {
             oldest_block: pruned,
             ..site.take(0, None).await.unwrap().manifest
         };
-        let target = Target::lock(&site.directory()).unwrap();
-        let keep_one = Retention {
-            keep: NonZeroUsize::MIN,
-            force: false,
+        let target = BackupDestination::lock(&site.directory()).unwrap();
+        let keep_one = BackupRetention {
+            backups_to_keep: NonZeroUsize::MIN,
+            may_remove_last_copy: false,
         };
-        assert_eq!(target.retain(&new, keep_one), [older]);
+        assert_eq!(target.apply_retention(&new, keep_one), [older]);
 
         new.oldest_block = origin.first_block();
-        assert_eq!(target.retain(&new, keep_one), [first.path]);
+        assert_eq!(target.apply_retention(&new, keep_one), [first.path]);
         assert!(higher.is_dir());
     }
 }
@@ -391,7 +402,7 @@ fn the_pause_between_listings_grows_with_the_archive() {
 }
 
 #[tokio::test]
-async fn a_block_is_reported_only_after_the_registry_is_saved() {
+async fn the_archiver_reports_a_block_as_restorable_only_after_the_registry_backup_is_saved() {
     let (site, revision) = (Site::new().await, Hash([7; 32]));
     let receipt = serde_json::to_vec(&ArchiverReportResponse {
         registry_backup_revision: revision,
@@ -421,67 +432,69 @@ async fn a_block_is_reported_only_after_the_registry_is_saved() {
     }
 }
 
-fn pending(session: &Session) -> Vec<Damage> {
-    let all = session.findings.pending().into_iter();
+fn pending(session: &ArchiveSession) -> Vec<ArchiveDamage> {
+    let all = session.scrub_findings.pending().into_iter();
     all.map(|one| one.finding.damage).collect()
 }
 
-fn lost_from(session: &Session) -> Option<Height> {
+fn lost_from(session: &ArchiveSession) -> Option<Height> {
     let mut progress = ArchiverReport::default();
-    session.findings.amend(&mut progress, "the archive");
+    session
+        .scrub_findings
+        .add_to_report(&mut progress, "the archive");
     progress.first_unrestorable_block
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_unreadable_part_that_turns_out_damaged_is_repaired() {
+async fn an_unreadable_archived_genesis_or_registry_backup_is_repaired_once_found_to_be_corrupt() {
     let (site, line) = (Site::new().await, TimelineAncestry::default());
     let (session, base) = site.archive().await;
     let only_entry = |path: PathBuf| path.read_dir().unwrap().next().unwrap().unwrap().path();
     let registry = only_entry(only_entry(site.directory().join("registry")));
     for (part, path) in [
-        (Damage::Genesis, site.directory().join("genesis.age")),
-        (Damage::Registry, registry),
+        (ArchiveDamage::Genesis, site.directory().join("genesis.age")),
+        (ArchiveDamage::Registry, registry),
     ] {
         // Even root cannot open a link to itself.
         fs::remove_file(&path).unwrap();
         std::os::unix::fs::symlink(&path, &path).unwrap();
         scrub::pass(&session, &line, base.height());
-        assert!(!repair::all(&session, &line, &base).await);
-        assert_eq!(pending(&session), [Damage::Unreadable(part.into())]);
+        assert!(!repair::repair_pending(&session, &line, &base).await);
+        assert_eq!(pending(&session), [ArchiveDamage::Unreadable(part.into())]);
 
         fs::remove_file(&path).unwrap();
         fs::write(&path, "rotten").unwrap();
-        assert!(!repair::all(&session, &line, &base).await);
+        assert!(!repair::repair_pending(&session, &line, &base).await);
         scrub::pass(&session, &line, base.height());
         assert_eq!((pending(&session), lost_from(&session)), (vec![], None));
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replacement_base_counts_only_after_it_is_read_back() {
+async fn a_damaged_snapshot_is_deleted_only_after_its_replacement_is_read_back_intact() {
     let (site, line) = (Site::new().await, TimelineAncestry::default());
     let (session, first) = site.archive().await;
     let path = |base: &Base| site.directory().join(base.name());
     fs::write(path(&first), "rotten").unwrap();
     scrub::pass(&session, &line, first.height());
-    assert!(repair::all(&session, &line, &first).await);
+    assert!(repair::repair_pending(&session, &line, &first).await);
 
     let second = session.take_base().await.unwrap().base;
     fs::write(path(&second), "rotten").unwrap();
-    repair::all(&session, &line, &second).await;
+    repair::repair_pending(&session, &line, &second).await;
     assert_eq!(lost_from(&session), Some(Height(0)));
     assert!(path(&first).exists());
-    assert!(repair::all(&session, &line, &second).await);
+    assert!(repair::repair_pending(&session, &line, &second).await);
 
     let third = session.take_base().await.unwrap().base;
-    assert!(!repair::all(&session, &line, &third).await);
+    assert!(!repair::repair_pending(&session, &line, &third).await);
     assert!(pending(&session).is_empty());
     let exists = [&first, &second, &third].map(|base| path(base).exists());
     assert_eq!(exists, [false, false, true]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_archive_above_a_high_origin_is_filled_and_expires() {
+async fn archive_gap_filling_and_retention_work_for_a_chain_whose_first_block_is_above_0() {
     let (site, line) = (Site::above(HIGH_ORIGIN).await, TimelineAncestry::default());
     let (mut session, first) = site.archive().await;
     let (chain, end) = (site.place.chain("node"), Height(first.height().0 + 3));
@@ -493,9 +506,9 @@ async fn an_archive_above_a_high_origin_is_filled_and_expires() {
     site.reply("/nodes/node1/blocks", whole(frames));
     scrub::pass(&session, &line, end);
     assert_eq!(lost_from(&session), Some(first.height().next()));
-    assert!(!repair::all(&session, &line, &first).await);
-    let catalog = session.archive.recent(&line).unwrap();
-    assert_eq!(catalog.ranges(&line), [first.height()..=end]);
+    assert!(!repair::repair_pending(&session, &line, &first).await);
+    let catalog = session.archive.recent_catalog(&line).unwrap();
+    assert_eq!(catalog.restorable_ranges(&line), [first.height()..=end]);
 
     let mut snapshot: Vec<u8> = Vec::new();
     chain.close().unwrap();
@@ -503,7 +516,10 @@ async fn an_archive_above_a_high_origin_is_filled_and_expires() {
     site.reply("/nodes/node1/snapshot", whole(snapshot));
     let second = session.take_base().await.unwrap().base;
     session.options.keep = Some(NonZeroUsize::MIN);
-    session.retain(&line);
+    session.apply_retention(&line);
     let catalog = session.archive.catalog(&mut Vec::new()).unwrap();
-    assert_eq!((catalog.bases, catalog.segments), (vec![second], vec![]));
+    assert_eq!(
+        (catalog.base_snapshots, catalog.segments),
+        (vec![second], vec![])
+    );
 }

@@ -17,8 +17,8 @@ use axolotl_files::{copy_text, write_atomic};
 use axolotl_genesis::read_template;
 use axolotl_service::backup_url::BackupUrl;
 use axolotl_settings::{
-    Faults, Launcher, Plan, Role, Sources,
-    marks::Input,
+    ConfigurationFaults, Launcher, Role, SettingSources, SettingsPlan,
+    marks::InputFileMark,
     saved::{PLAN_FILE, SavedSettings},
 };
 use axolotl_storage::genesis_file::is_large;
@@ -26,7 +26,7 @@ use clap::Args;
 
 use crate::{
     local::IMAGE_USER,
-    settings::{Settings, report},
+    settings::{ProcessSettings, report},
     up::check::check_methods,
 };
 
@@ -45,7 +45,7 @@ pub struct StageArgs {
     follower: bool,
 }
 
-pub(super) fn run(args: &StageArgs, settings: &Settings) -> anyhow::Result<()> {
+pub(super) fn run(args: &StageArgs, settings: &ProcessSettings) -> anyhow::Result<()> {
     let mut sources = settings.sources.clone();
     sources.relocate(&args.from);
     if args.follower {
@@ -56,17 +56,18 @@ pub(super) fn run(args: &StageArgs, settings: &Settings) -> anyhow::Result<()> {
         args.host_config.is_empty(),
         "AXOLOTL_CONFIG has no effect: Compose reads .env only; use `axolotl up --docker --config FILE`"
     );
-    let plan = Plan::new(&sources, Launcher::Compose);
+    let plan = SettingsPlan::new(&sources, Launcher::Compose);
     let is_mounted = |path: &str| Path::new(path).starts_with(&args.from);
 
     let faults = Role::SERVICES.into_iter().flat_map(|role| {
         let mut values = plan.of(role).clone();
         // Skip input files that are not mounted here: they are inside the service's own container.
-        values
-            .retain(|name, value| !sources.catalogue.is::<Input>(name) || is_mounted(&value.text));
+        values.retain(|name, value| {
+            !sources.catalogue.has_mark::<InputFileMark>(name) || is_mounted(&value.text)
+        });
         settings.launched_faults(role, &values)
     });
-    let mut cross_role_faults = Faults::default();
+    let mut cross_role_faults = ConfigurationFaults::default();
     check_methods(&plan, &mut cross_role_faults);
     report(
         &plan.findings,
@@ -104,7 +105,9 @@ pub(super) fn run(args: &StageArgs, settings: &Settings) -> anyhow::Result<()> {
             .into_iter()
             .filter(|owner| *owner == role || role == Role::Registry)
             .flat_map(|owner| plan.of(owner))
-            .filter(|(name, value)| sources.catalogue.is::<Input>(name) && is_mounted(&value.text))
+            .filter(|(name, value)| {
+                sources.catalogue.has_mark::<InputFileMark>(name) && is_mounted(&value.text)
+            })
             .map(|(_, value)| value.text.as_ref())
             .collect();
         let volume = args.to.join(role.name());
@@ -116,21 +119,25 @@ pub(super) fn run(args: &StageArgs, settings: &Settings) -> anyhow::Result<()> {
 }
 
 /// Checks the settings of a follower, and copies its files into the volume of the role `node`.
-fn stage_follower(args: &StageArgs, settings: &Settings, sources: &Sources) -> anyhow::Result<()> {
+fn stage_follower(
+    args: &StageArgs,
+    settings: &ProcessSettings,
+    sources: &SettingSources,
+) -> anyhow::Result<()> {
     ensure!(
         args.host_config.is_empty(),
         "AXOLOTL_CONFIG has no effect: Compose reads .env only; put the follower's settings there"
     );
 
-    let values = sources.of(Role::Node);
+    let values = sources.values_for(Role::Node);
     report(
         &[],
-        (settings.validate)(Role::Node, &values, sources).faults,
+        (settings.validate_role)(Role::Node, &values, sources).faults,
     )?;
 
     let files: Vec<&Path> = values
         .iter()
-        .filter(|(name, _)| sources.catalogue.is::<Input>(name))
+        .filter(|(name, _)| sources.catalogue.has_mark::<InputFileMark>(name))
         .map(|(_, value)| Path::new(&value.text))
         .filter(|path| path.starts_with(&args.from))
         .collect();
@@ -142,7 +149,7 @@ fn stage_follower(args: &StageArgs, settings: &Settings, sources: &Sources) -> a
 
 /// Writes the settings of every role to the registry's volume, for its backups. Paths of mounted
 /// files are rewritten to name the copies in that volume.
-fn save_plan_for_registry(mut plan: Plan, args: &StageArgs) -> anyhow::Result<()> {
+fn save_plan_for_registry(mut plan: SettingsPlan, args: &StageArgs) -> anyhow::Result<()> {
     plan.map_files(|path| {
         let copy = Path::new(path).strip_prefix(&args.from);
         copy.map_or(path.to_owned(), |name| name.to_string_lossy().into_owned())

@@ -13,9 +13,9 @@ use axolotl_service::registry_urls::NO_REPLICA_ADVICE;
 use serde::Serialize;
 
 use super::observe::{
-    DiskFacts, Listener, ObservationError, Observations, PortFacts, RegistryFacts,
+    DiskFacts, DoctorObservations, ObservationError, PortFacts, PortListenerKind, RegistryFacts,
 };
-use crate::status::too_few;
+use crate::status::explain_missing_quorum;
 
 /// The disk check fails below this much free space, because the node will stop soon.
 const DISK_FAIL_BYTES: u64 = 100 << 20;
@@ -40,7 +40,7 @@ pub enum CheckResult {
 
 /// One line of the output.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Finding {
+pub struct DoctorFinding {
     /// Name of the check.
     pub check: &'static str,
     /// Result of the check.
@@ -51,15 +51,15 @@ pub struct Finding {
     pub advice: Option<String>,
 }
 
-fn ok(check: &'static str, found: impl Into<String>) -> Finding {
+fn ok(check: &'static str, found: impl Into<String>) -> DoctorFinding {
     finding(check, CheckResult::Ok, found, None)
 }
 
-fn warn(check: &'static str, found: impl Into<String>, advice: &str) -> Finding {
+fn warn(check: &'static str, found: impl Into<String>, advice: &str) -> DoctorFinding {
     finding(check, CheckResult::Warn, found, Some(advice))
 }
 
-fn fail(check: &'static str, found: impl Into<String>, advice: &str) -> Finding {
+fn fail(check: &'static str, found: impl Into<String>, advice: &str) -> DoctorFinding {
     finding(check, CheckResult::Fail, found, Some(advice))
 }
 
@@ -68,8 +68,8 @@ fn finding(
     verdict: CheckResult,
     found: impl Into<String>,
     advice: Option<&str>,
-) -> Finding {
-    Finding {
+) -> DoctorFinding {
+    DoctorFinding {
         check,
         verdict,
         found: found.into(),
@@ -79,7 +79,7 @@ fn finding(
 
 /// Returns one finding for each check, always in this order. `health` appears only for a member or
 /// follower, and `access` only as a warning.
-pub fn judge(facts: &Observations) -> Vec<Finding> {
+pub fn judge(facts: &DoctorObservations) -> Vec<DoctorFinding> {
     let registry = facts.registry.as_ref();
     let own_status = facts.node.as_ref().map(|(node, _)| node);
     let damaged_blocks = own_status.map_or(0, |node| node.damaged_blocks);
@@ -105,7 +105,7 @@ pub fn judge(facts: &Observations) -> Vec<Finding> {
         judge_version(facts),
     ];
 
-    findings.extend(facts.own_conditions.as_deref().map(judge_conditions));
+    findings.extend(facts.own_node_conditions.as_deref().map(judge_conditions));
     if let Some(warning) = &facts.republishing_warning {
         findings.push(finding("access", CheckResult::Warn, warning, None));
     }
@@ -114,7 +114,7 @@ pub fn judge(facts: &Observations) -> Vec<Finding> {
 
 /// Returns the findings for a stopped chain of `axolotl up`. Only the disk can be checked, and it
 /// may be the reason why the chain stopped.
-pub(super) fn judge_stopped(error: &anyhow::Error, disk: &DiskFacts) -> [Finding; 2] {
+pub(super) fn judge_stopped(error: &anyhow::Error, disk: &DiskFacts) -> [DoctorFinding; 2] {
     [
         finding("registry", CheckResult::Fail, format!("{error:#}"), None),
         judge_disk(disk, 0),
@@ -122,7 +122,7 @@ pub(super) fn judge_stopped(error: &anyhow::Error, disk: &DiskFacts) -> [Finding
 }
 
 /// Judges the health conditions that a consortium member's or follower's own nodes report.
-pub(super) fn judge_conditions(conditions: &[HealthCondition]) -> Finding {
+pub(super) fn judge_conditions(conditions: &[HealthCondition]) -> DoctorFinding {
     let messages = Vec::from_iter(
         conditions
             .iter()
@@ -144,7 +144,7 @@ pub(super) fn judge_conditions(conditions: &[HealthCondition]) -> Finding {
 }
 
 /// Judges the registry by the node's view of it, for when `doctor` has not queried the registry.
-fn judge_registry_of_node(view: Option<&ChainView>) -> Finding {
+fn judge_registry_of_node(view: Option<&ChainView>) -> DoctorFinding {
     match view.filter(|view| view.owner.is_some()) {
         None => ok("registry", "none is used"),
         Some(view) if view.registry.is_some() => ok("registry", "the node reaches it"),
@@ -156,7 +156,7 @@ fn judge_registry_of_node(view: Option<&ChainView>) -> Finding {
     }
 }
 
-fn judge_registry(registry: &RegistryFacts) -> Finding {
+fn judge_registry(registry: &RegistryFacts) -> DoctorFinding {
     let url = &registry.url;
     let status = match &registry.status {
         Ok(status) => status,
@@ -195,7 +195,11 @@ fn judge_registry(registry: &RegistryFacts) -> Finding {
         );
     }
     if !status.consensus_possible {
-        let found = format!("{counts}, {} (quorum {})", too_few(status), status.quorum);
+        let found = format!(
+            "{counts}, {} (quorum {})",
+            explain_missing_quorum(status),
+            status.quorum
+        );
         return fail(
             "registry",
             found,
@@ -229,11 +233,11 @@ fn join_first_lines<'a>(errors: impl IntoIterator<Item = &'a ObservationError>) 
     lines.join("; ")
 }
 
-fn judge_dns(registry: &RegistryFacts, rpc: &Listener) -> Finding {
+fn judge_dns(registry: &RegistryFacts, rpc: &PortListenerKind) -> DoctorFinding {
     let host = registry.url.trim_start_matches("http://");
     let host = host.trim_start_matches("https://");
     let has_unresolved_nodes = !registry.unresolved_node_names.is_empty();
-    let has_gateway = matches!(rpc, Listener::Gateway { .. });
+    let has_gateway = matches!(rpc, PortListenerKind::Gateway { .. });
 
     match &registry.resolved_addresses {
         Err(why) => {
@@ -263,7 +267,7 @@ fn judge_dns(registry: &RegistryFacts, rpc: &Listener) -> Finding {
     }
 }
 
-fn judge_ports(ports: &PortFacts, is_follower: bool) -> Finding {
+fn judge_ports(ports: &PortFacts, is_follower: bool) -> DoctorFinding {
     let mut expected_ports = vec![
         ("HTTP", "HTTP_PORT", &ports.http),
         ("JSON-RPC", "RPC_PORT", &ports.rpc),
@@ -273,14 +277,14 @@ fn judge_ports(ports: &PortFacts, is_follower: bool) -> Finding {
     }
 
     for (name, variable, (port, listener)) in &expected_ports {
-        if let Listener::Other { detail } = listener {
+        if let PortListenerKind::Other { detail } = listener {
             let found = format!("port {port} ({name}) belongs to another program: {detail}");
             let advice = format!("Stop that program, or set {variable} to the node's own port");
             return fail("ports", found, &advice);
         }
     }
 
-    if let (port, Listener::Gateway { is_ready }) = &ports.rpc {
+    if let (port, PortListenerKind::Gateway { is_ready }) = &ports.rpc {
         return if *is_ready {
             ok(
                 "ports",
@@ -297,7 +301,7 @@ fn judge_ports(ports: &PortFacts, is_follower: bool) -> Finding {
         };
     }
 
-    let ports_with = |wanted: &Listener| {
+    let ports_with = |wanted: &PortListenerKind| {
         expected_ports
             .iter()
             .filter(|(_, _, (_, listener))| listener == wanted)
@@ -305,16 +309,19 @@ fn judge_ports(ports: &PortFacts, is_follower: bool) -> Finding {
             .collect::<Vec<_>>()
             .join(", ")
     };
-    let closed_ports = ports_with(&Listener::Nobody);
+    let closed_ports = ports_with(&PortListenerKind::Nobody);
     if closed_ports.is_empty() {
         return ok(
             "ports",
-            format!("the node listens on {}", ports_with(&Listener::Node)),
+            format!(
+                "the node listens on {}",
+                ports_with(&PortListenerKind::Node)
+            ),
         );
     }
 
     let found = format!("nothing listens on {closed_ports}");
-    if ports.rpc.1 == Listener::Node {
+    if ports.rpc.1 == PortListenerKind::Node {
         let advice =
             "Normal for a container that publishes JSON-RPC only; else set HTTP_PORT and PORT";
         return warn("ports", found, advice);
@@ -326,7 +333,7 @@ fn judge_ports(ports: &PortFacts, is_follower: bool) -> Finding {
 const UNFIT_ADVICE: &str = "Keep the data directory, which may hold the last blocks. If blocks continue and the node stays unfit, \
     start it with a new one. If the chain is halted, follow `axolotl status`";
 
-fn judge_disk(disk: &DiskFacts, damaged_blocks: usize) -> Finding {
+fn judge_disk(disk: &DiskFacts, damaged_blocks: usize) -> DoctorFinding {
     let path = disk.path.display();
     let free_bytes = match &disk.free_bytes {
         Ok(free) => *free,
@@ -370,8 +377,8 @@ fn format_size(bytes: u64) -> String {
     }
 }
 
-fn judge_clock(registry: &RegistryFacts) -> Finding {
-    let Some(ahead) = registry.clock_ahead_ms else {
+fn judge_clock(registry: &RegistryFacts) -> DoctorFinding {
+    let Some(ahead) = registry.local_clock_ahead_ms else {
         let found = "not known: the registry sent no time";
         return warn("clock", found, "See the line of the registry");
     };
@@ -389,20 +396,24 @@ fn judge_clock(registry: &RegistryFacts) -> Finding {
     }
 }
 
-fn judge_peers(facts: &Observations) -> Finding {
+fn judge_peers(facts: &DoctorObservations) -> DoctorFinding {
     let Some((own, validators)) = &facts.node else {
         return status_unknown("peers", facts);
     };
 
-    let validator_count = validators.keys.len();
+    let validator_count = validators.validator_keys.len();
     let reaches = |key: &PublicKey| *key == own.public_key || own.reachable_peers.contains(key);
-    let reached = validators.keys.iter().filter(|key| reaches(key)).count();
+    let reached = validators
+        .validator_keys
+        .iter()
+        .filter(|key| reaches(key))
+        .count();
     let found = format!(
         "{} connected; {reached} of {validator_count} validators answer, quorum {}",
-        own.peer_count, validators.quorum
+        own.peer_count, validators.quorum_size
     );
 
-    if reached < validators.quorum {
+    if reached < validators.quorum_size {
         let advice = "No block can be finalised from here: look whether the others run, and whether \
                       their libp2p ports can be reached (firewall, ADVERTISE_ADDR, BOOTSTRAP_PEERS)";
         return fail("peers", found, advice);
@@ -422,7 +433,7 @@ fn judge_peers(facts: &Observations) -> Finding {
 
 /// Judges whether the node votes if it should. Also reports any node of the chain that is unfit to
 /// vote, or whose votes or proposals are faulty.
-fn judge_vote(facts: &Observations) -> Finding {
+fn judge_vote(facts: &DoctorObservations) -> DoctorFinding {
     let status = facts.registry.as_ref().map(|registry| &registry.status);
     let own = facts.node.as_ref().map(|(node, _)| node);
 
@@ -431,7 +442,7 @@ fn judge_vote(facts: &Observations) -> Finding {
         &facts.ports.rpc.1,
         own.and_then(|node| node.node_id.as_ref()),
     ) {
-        (Listener::Gateway { .. }, Some(label)) => format!("{label}, behind the gateway,"),
+        (PortListenerKind::Gateway { .. }, Some(label)) => format!("{label}, behind the gateway,"),
         _ => "this node".to_owned(),
     };
     if let Some(why) = own.and_then(|node| node.unfit_reason.as_ref()) {
@@ -464,7 +475,7 @@ fn judge_vote(facts: &Observations) -> Finding {
 }
 
 /// Returns a warning about the first kind of voting fault that the registry sees in any node.
-fn find_voting_fault(status: &StatusResponse) -> Option<Finding> {
+fn find_voting_fault(status: &StatusResponse) -> Option<DoctorFinding> {
     let unfit_nodes: Vec<String> = status
         .nodes
         .values()
@@ -527,9 +538,9 @@ fn find_voting_fault(status: &StatusResponse) -> Option<Finding> {
 }
 
 /// Returns the warning for a check that cannot be made, because the node's status is missing.
-fn status_unknown(check: &'static str, facts: &Observations) -> Finding {
+fn status_unknown(check: &'static str, facts: &DoctorObservations) -> DoctorFinding {
     let (found, advice) = match facts.ports.rpc.1 {
-        Listener::Gateway { is_ready: true } => (
+        PortListenerKind::Gateway { is_ready: true } => (
             "unknown: the gateway is ready, but returned no node's status",
             "If it requires a token, pass --rpc-token-file, or the chain's settings as --config",
         ),
@@ -538,7 +549,7 @@ fn status_unknown(check: &'static str, facts: &Observations) -> Finding {
     warn(check, found, advice)
 }
 
-fn judge_genesis(facts: &Observations) -> Finding {
+fn judge_genesis(facts: &DoctorObservations) -> DoctorFinding {
     // Collect the genesis hash from every source that has one. They must all agree.
     let mut hashes = Vec::new();
     match &facts.node {
@@ -561,7 +572,7 @@ fn judge_genesis(facts: &Observations) -> Finding {
         hashes.extend(status.genesis_hash.map(|hash| ("the registry", hash)));
     }
 
-    match &facts.template_differences {
+    match &facts.genesis_template_differences {
         Some(Ok(differences)) if !differences.is_empty() => {
             let found = format!(
                 "the chain was created from a different template: {}",
@@ -597,7 +608,7 @@ fn judge_genesis(facts: &Observations) -> Finding {
     ok("genesis", format!("{hash} ({})", sources.join(", ")))
 }
 
-fn judge_version(facts: &Observations) -> Finding {
+fn judge_version(facts: &DoctorObservations) -> DoctorFinding {
     let own_version = env!("CARGO_PKG_VERSION");
     let mut versions = BTreeSet::new();
     let mut version_notes = Vec::new();

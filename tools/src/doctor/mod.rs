@@ -12,22 +12,22 @@ use std::{net::IpAddr, path::PathBuf, process::ExitCode, time::Duration};
 use axolotl_client::{
     options::{self, OutputArgs, RegistryArgs, RpcTokenArgs},
     output::{self, Colour, ColourArgs},
-    registry::{DEFAULT_REGISTRY_URL, RegistryClient, url_of},
+    registry::{DEFAULT_REGISTRY_URL, RegistryClient, rpc_url_of},
 };
 use axolotl_common::{health::node::conditions_of, tokens::ca_hash_in};
-use axolotl_service::http_client::Trust;
-use axolotl_settings::Sources;
+use axolotl_service::http_client::TlsTrust;
+use axolotl_settings::SettingSources;
 use clap::Args;
 use serde_json::json;
 
 use crate::{
-    local::home::Home,
-    locate::{ChainArgs, Purpose, Target},
+    local::home::ChainHome,
+    locate::{ChainArgs, ChainSearchPurpose, LocatedChain},
     status::member_survey::{OwnEndpoints, is_of_member},
 };
 
-pub use self::judge::{CheckResult, Finding};
-use self::observe::Observations;
+pub use self::judge::{CheckResult, DoctorFinding};
+use self::observe::DoctorObservations;
 
 /// Arguments of `axolotl doctor`. Inside a node's container they come from its environment.
 #[derive(Args, Clone, Debug)]
@@ -66,7 +66,7 @@ pub struct DoctorArgs {
     #[arg(long, env = "GENESIS_TEMPLATE_FILE", value_name = "FILE", value_parser = axolotl_settings::value::optional_path())]
     genesis_template_file: Option<PathBuf>,
     /// Timeout per request.
-    #[arg(long, default_value = "5s", value_parser = options::time, value_name = "TIME")]
+    #[arg(long, default_value = "5s", value_parser = options::parse_duration, value_name = "TIME")]
     timeout: Duration,
     #[command(flatten)]
     output: OutputArgs,
@@ -80,8 +80,8 @@ impl DoctorArgs {
     async fn adopt_local_ports(
         &mut self,
         registry: &RegistryClient,
-        home: Option<&Home>,
-        sources: &Sources,
+        home: Option<&ChainHome>,
+        sources: &SettingSources,
     ) {
         let is_named = |name| sources.get(axolotl_settings::Role::Node, name).is_some();
         if self.registry.named().is_some()
@@ -100,11 +100,11 @@ impl DoctorArgs {
         let ports = nodes
             .values()
             .filter(|node| node.runtime.is_some())
-            .find_map(|node| Some((node.port, port(&node.http_url)?, port(url_of(node))?)));
+            .find_map(|node| Some((node.port, port(&node.http_url)?, port(rpc_url_of(node))?)));
 
         if let Some(ports) = ports {
             (self.port, self.http_port, self.rpc_port) = ports;
-        } else if let Some(description) = home.and_then(Home::description) {
+        } else if let Some(description) = home.and_then(ChainHome::description) {
             self.rpc_port = description.port;
         }
     }
@@ -114,10 +114,10 @@ impl DoctorArgs {
 ///
 /// # Errors
 /// When an address is invalid, or standard output cannot be written to.
-pub async fn run(mut args: DoctorArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
+pub async fn run(mut args: DoctorArgs, sources: &SettingSources) -> anyhow::Result<ExitCode> {
     // Verify the registry's certificate as the node does: by the CA file, or else by the CA hash in
     // the join token.
-    let names_ca = |file: &PathBuf| Trust::from_file(file, ca_hash_in).is_ok();
+    let names_ca = |file: &PathBuf| TlsTrust::from_file(file, ca_hash_in).is_ok();
     let ca = args
         .registry
         .ca
@@ -134,7 +134,7 @@ pub async fn run(mut args: DoctorArgs, sources: &Sources) -> anyhow::Result<Exit
         let survey = Box::pin(endpoints.ask(&chain, sources, args.timeout)).await?;
         // A site directory is on an operator's computer, whose ports and disk are irrelevant to
         // the nodes. Report only the nodes' health conditions.
-        if endpoints.nodes.is_empty() {
+        if endpoints.node_urls.is_empty() {
             return report(&args, &[judge::judge_conditions(&survey.conditions())]);
         }
         own_conditions = Some(survey.conditions());
@@ -142,17 +142,17 @@ pub async fn run(mut args: DoctorArgs, sources: &Sources) -> anyhow::Result<Exit
 
     let needs_registry = !args.without_registry && own_conditions.is_none();
     let target = needs_registry
-        .then(|| chain.find(sources, Purpose::Read))
+        .then(|| chain.find(sources, ChainSearchPurpose::Read))
         .transpose()?;
     let home = match (&target, args.registry.local.home.as_deref()) {
-        (Some(Target::Local(local)), _) => local.data_dir().and_then(Home::of_registry),
-        (_, Some(path)) => Home::new(Some(path)).ok().filter(Home::is_marked),
+        (Some(LocatedChain::Local(local)), _) => local.data_dir().and_then(ChainHome::of_registry),
+        (_, Some(path)) => ChainHome::new(Some(path)).ok().filter(ChainHome::is_marked),
         (_, None) => None,
     };
     let registry = match target.map(|target| (chain.reader(&target, sources), target)) {
         Some((Ok(registry), _)) => Some(registry.with_timeout(args.timeout)),
-        Some((Err(error), Target::Local(local))) if home.is_some() && !local.is_running() => {
-            let disk = observe::disk(args.data_dir.as_deref(), home.as_ref().map(Home::path));
+        Some((Err(error), LocatedChain::Local(local))) if home.is_some() && !local.is_running() => {
+            let disk = observe::disk(args.data_dir.as_deref(), home.as_ref().map(ChainHome::path));
             return report(&args, &judge::judge_stopped(&error, &disk));
         }
         Some((Err(error), _)) => return Err(error),
@@ -164,11 +164,11 @@ pub async fn run(mut args: DoctorArgs, sources: &Sources) -> anyhow::Result<Exit
     }
 
     let spinner = output::spinner("looking");
-    let home = home.as_ref().map(Home::path);
+    let home = home.as_ref().map(ChainHome::path);
     let mut facts = observe::observe(&args, registry.as_ref(), home).await?;
     spinner.finish_and_clear();
 
-    facts.own_conditions = own_conditions;
+    facts.own_node_conditions = own_conditions;
     rely_on_node_of_member(&mut facts, args.registry.named().is_some());
     report(&args, &judge::judge(&facts))
 }
@@ -176,7 +176,7 @@ pub async fn run(mut args: DoctorArgs, sources: &Sources) -> anyhow::Result<Exit
 /// Uses the node's own health report instead of the registry's status, if the node is a follower or
 /// belongs to a consortium member, and the registry is not meant for this user to read. A registry
 /// that the user named and that cannot be reached remains a fault.
-fn rely_on_node_of_member(facts: &mut Observations, is_registry_named: bool) {
+fn rely_on_node_of_member(facts: &mut DoctorObservations, is_registry_named: bool) {
     let Some((node, _)) = facts.node.as_ref().filter(|(node, _)| is_of_member(node)) else {
         return;
     };
@@ -191,12 +191,12 @@ fn rely_on_node_of_member(facts: &mut Observations, is_registry_named: bool) {
     if is_registry_foreign {
         facts.registry = None;
         facts
-            .own_conditions
+            .own_node_conditions
             .get_or_insert_with(|| conditions_of(node));
     }
 }
 
-fn report(args: &DoctorArgs, findings: &[Finding]) -> anyhow::Result<ExitCode> {
+fn report(args: &DoctorArgs, findings: &[DoctorFinding]) -> anyhow::Result<ExitCode> {
     let failed = findings
         .iter()
         .any(|finding| finding.verdict == CheckResult::Fail);
@@ -214,7 +214,7 @@ fn report(args: &DoctorArgs, findings: &[Finding]) -> anyhow::Result<ExitCode> {
     })
 }
 
-fn render(findings: &[Finding], use_colour: bool) -> String {
+fn render(findings: &[DoctorFinding], use_colour: bool) -> String {
     let mut text = String::new();
     for finding in findings {
         let (label, colour) = match finding.verdict {

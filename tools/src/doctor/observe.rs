@@ -9,9 +9,9 @@ use std::{
 };
 
 use axolotl_client::{
-    http::{ask_here, client_of},
-    json_rpc::{JsonRpc, RpcError},
-    options::asked_at,
+    http::{client_with_token, get_local},
+    json_rpc::{JsonRpcClient, RpcError},
+    options::connect_address,
     registry,
 };
 use axolotl_common::{
@@ -19,9 +19,9 @@ use axolotl_common::{
     genesis::GenesisDocument,
     registry_api::{HealthCondition, NodeSelfStatus, StatusResponse},
 };
-use axolotl_files::read_if_there;
+use axolotl_files::read_if_exists;
 use axolotl_genesis::read_served;
-use axolotl_service::{bearer::BearerToken, http_client::Trust, rpc_access::read_plain_token};
+use axolotl_service::{bearer::BearerToken, http_client::TlsTrust, rpc_access::read_plain_token};
 use axolotl_storage::{DataDir, data_dir::MAX_GENESIS_BYTES};
 use futures::future::join_all;
 use serde_json::{Value, json};
@@ -32,24 +32,24 @@ use crate::nodes::{self, Membership};
 
 /// All facts that are judged.
 #[derive(Clone, Debug)]
-pub struct Observations {
+pub struct DoctorObservations {
     /// The registry's answer; `None` when the node runs without one.
     pub registry: Option<RegistryFacts>,
     /// The node's ports.
     pub ports: PortFacts,
     /// The node's status and its validator set; `None` when the node does not answer.
-    pub node: Option<(NodeSelfStatus, ValidatorSet)>,
+    pub node: Option<(NodeSelfStatus, ObservedValidatorSet)>,
     /// The disk.
     pub disk: DiskFacts,
     /// Hash of the genesis in the data directory, if a directory is named and holds one.
     pub stored_genesis_hash: Option<Result<Hash, ObservationError>>,
     /// How the chain's genesis differs from the expected template; `None` if nothing was compared.
-    pub template_differences: Option<Result<Vec<String>, ObservationError>>,
+    pub genesis_template_differences: Option<Result<Vec<String>, ObservationError>>,
     /// The warning of a follower or gateway at these ports that republishes a private chain.
     pub republishing_warning: Option<String>,
     /// The health conditions that a consortium member's or follower's own nodes report. `None` if
     /// the registry's status is read instead.
-    pub own_conditions: Option<Vec<HealthCondition>>,
+    pub own_node_conditions: Option<Vec<HealthCondition>>,
 }
 
 /// Why a fact is unknown.
@@ -70,11 +70,11 @@ impl ObservationError {
 
 /// The validators, and the size of their quorum.
 #[derive(Clone, Debug)]
-pub struct ValidatorSet {
+pub struct ObservedValidatorSet {
     /// The number of votes that finalise a block.
-    pub quorum: usize,
+    pub quorum_size: usize,
     /// Keys of the validators.
-    pub keys: Vec<axolotl_common::PublicKey>,
+    pub validator_keys: Vec<axolotl_common::PublicKey>,
 }
 
 /// Facts about the registry.
@@ -85,7 +85,7 @@ pub struct RegistryFacts {
     /// Status that the registry returned.
     pub status: Result<Box<StatusResponse>, ObservationError>,
     /// How far this machine's clock is ahead of the registry's. Negative if it is behind.
-    pub clock_ahead_ms: Option<i64>,
+    pub local_clock_ahead_ms: Option<i64>,
     /// Addresses to which the registry's name resolves, or the reason why it does not.
     pub resolved_addresses: Result<Vec<IpAddr>, ObservationError>,
     /// Whether the registry is given by a name, not by an address.
@@ -100,16 +100,16 @@ pub struct RegistryFacts {
 #[derive(Clone, Debug)]
 pub struct PortFacts {
     /// Read-only HTTP: the port and its listener.
-    pub http: (u16, Listener),
+    pub http: (u16, PortListenerKind),
     /// JSON-RPC: the port and its listener.
-    pub rpc: (u16, Listener),
+    pub rpc: (u16, PortListenerKind),
     /// libp2p: the port and its listener.
-    pub p2p: (u16, Listener),
+    pub p2p: (u16, PortListenerKind),
 }
 
 /// Kind of a listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Listener {
+pub enum PortListenerKind {
     /// The node.
     Node,
     /// A gateway on the JSON-RPC port. This machine may then have several nodes, or none.
@@ -147,11 +147,11 @@ pub async fn observe(
     args: &DoctorArgs,
     registry_client: Option<&registry::RegistryClient>,
     home: Option<&Path>,
-) -> anyhow::Result<Observations> {
-    let host = asked_at(args.bind_addr);
+) -> anyhow::Result<DoctorObservations> {
+    let host = connect_address(args.bind_addr);
     let at = |port: u16| SocketAddr::new(host, port);
     let token = args.rpc_token.read()?;
-    let client = client_of(Trust::Everybody, token.as_ref(), args.timeout)?;
+    let client = client_with_token(TlsTrust::Everybody, token.as_ref(), args.timeout)?;
 
     let (registry, http, p2p, rpc_and_node, template_differences, republishing_warning) = tokio::join!(
         async { observe_replicas(registry_client?, args.timeout).await },
@@ -164,10 +164,10 @@ pub async fn observe(
 
     let (rpc, node) = rpc_and_node?;
     let p2p = match p2p {
-        Ok(Ok(_)) => Listener::Node,
-        Ok(Err(_)) | Err(_) => Listener::Nobody,
+        Ok(Ok(_)) => PortListenerKind::Node,
+        Ok(Err(_)) | Err(_) => PortListenerKind::Nobody,
     };
-    Ok(Observations {
+    Ok(DoctorObservations {
         registry,
         ports: PortFacts {
             http: (args.http_port, http?),
@@ -177,9 +177,9 @@ pub async fn observe(
         node,
         disk: disk(args.data_dir.as_deref(), home),
         stored_genesis_hash: args.data_dir.as_deref().and_then(stored_genesis_hash),
-        template_differences,
+        genesis_template_differences: template_differences,
         republishing_warning,
-        own_conditions: None,
+        own_node_conditions: None,
     })
 }
 
@@ -192,8 +192,8 @@ async fn fetch_republishing_warning(args: &DoctorArgs, host: IpAddr) -> Option<S
     let read_token = token_file.and_then(|file| read_plain_token(file).ok());
 
     let ask = async |port, token: Option<&BearerToken>| {
-        let client = client_of(Trust::Everybody, token, args.timeout).ok()?;
-        let (_, answer) = ask_here(&client, SocketAddr::new(host, port), "/status").await;
+        let client = client_with_token(TlsTrust::Everybody, token, args.timeout).ok()?;
+        let (_, answer) = get_local(&client, SocketAddr::new(host, port), "/status").await;
         let status: Value = answer.ok()?.json().await.ok()?;
         status["republishing"].as_str().map(str::to_owned)
     };
@@ -209,10 +209,13 @@ async fn fetch_republishing_warning(args: &DoctorArgs, host: IpAddr) -> Option<S
 async fn probe_rpc_port(
     client: reqwest::Client,
     address: SocketAddr,
-) -> anyhow::Result<(Listener, Option<(NodeSelfStatus, ValidatorSet)>)> {
+) -> anyhow::Result<(
+    PortListenerKind,
+    Option<(NodeSelfStatus, ObservedValidatorSet)>,
+)> {
     let probe = "/readyz";
-    let (url, answer) = ask_here(&client, address, probe).await;
-    let node = JsonRpc::over(client, url.trim_end_matches(probe))?;
+    let (url, answer) = get_local(&client, address, probe).await;
+    let node = JsonRpcClient::with_http_client(client, url.trim_end_matches(probe))?;
 
     // Read the probe's body first: a JSON-RPC call to a gateway without nodes takes so long that
     // the probe would time out meanwhile.
@@ -222,7 +225,8 @@ async fn probe_rpc_port(
     };
 
     let (listener, node) = query_node(&node).await;
-    let listener = is_gateway_ready.map_or(listener, |is_ready| Listener::Gateway { is_ready });
+    let listener =
+        is_gateway_ready.map_or(listener, |is_ready| PortListenerKind::Gateway { is_ready });
     Ok((listener, node))
 }
 
@@ -298,7 +302,7 @@ async fn observe_registry(registry: registry::RegistryClient, timeout: Duration)
         Err(error) => (Err(ObservationError::new(error)), None),
         Ok(fetched) => {
             let ahead = fetched
-                .date
+                .registry_time
                 .map(|date| clock_offset_ms(requested_at + half_round_trip, date));
             let status = fetched.json().and_then(registry::read_status).map(Box::new);
             (status.map_err(ObservationError::new), ahead)
@@ -323,7 +327,7 @@ async fn observe_registry(registry: registry::RegistryClient, timeout: Duration)
     RegistryFacts {
         url: url.to_string(),
         status,
-        clock_ahead_ms,
+        local_clock_ahead_ms: clock_ahead_ms,
         resolved_addresses,
         has_host_name,
         unresolved_node_names,
@@ -366,46 +370,51 @@ async fn resolve(host: &str, timeout: Duration) -> Result<Vec<IpAddr>, Observati
 }
 
 /// Returns what listens on the HTTP port, judging by its answer to the liveness probe at `url`.
-async fn http_listener(url: String, timeout: Duration) -> anyhow::Result<Listener> {
+async fn http_listener(url: String, timeout: Duration) -> anyhow::Result<PortListenerKind> {
     let response = match axolotl_client::http::http_client(timeout)?
         .get(url)
         .send()
         .await
     {
         Ok(response) => response,
-        Err(error) if error.is_connect() => return Ok(Listener::Nobody),
+        Err(error) if error.is_connect() => return Ok(PortListenerKind::Nobody),
         Err(error) => {
-            let detail = axolotl_client::http::cause(&error);
-            return Ok(Listener::Other { detail });
+            let detail = axolotl_client::http::describe_error(&error);
+            return Ok(PortListenerKind::Other { detail });
         }
     };
 
     let code = response.status();
     let body = response.text().await.unwrap_or_default();
     if code.is_success() && body.trim() == "ok" {
-        return Ok(Listener::Node);
+        return Ok(PortListenerKind::Node);
     }
-    Ok(Listener::Other {
+    Ok(PortListenerKind::Other {
         detail: format!("/livez returned {code}"),
     })
 }
 
 /// Asks for the node's status over JSON-RPC, and infers from the outcome what listens on the port.
-async fn query_node(node: &JsonRpc) -> (Listener, Option<(NodeSelfStatus, ValidatorSet)>) {
+async fn query_node(
+    node: &JsonRpcClient,
+) -> (
+    PortListenerKind,
+    Option<(NodeSelfStatus, ObservedValidatorSet)>,
+) {
     match node.chain_id().await {
         Ok(_) => {}
         Err(RpcError::Unreachable { why, is_silent, .. }) => {
             // A port where nothing listens, or a program that does not speak HTTP.
             let listener = if is_silent {
-                Listener::Nobody
+                PortListenerKind::Nobody
             } else {
-                Listener::Other { detail: why }
+                PortListenerKind::Other { detail: why }
             };
             return (listener, None);
         }
         Err(error) => {
             let detail = error.to_string();
-            return (Listener::Other { detail }, None);
+            return (PortListenerKind::Other { detail }, None);
         }
     }
 
@@ -421,13 +430,19 @@ async fn query_node(node: &JsonRpc) -> (Listener, Option<(NodeSelfStatus, Valida
                 .map(|member| member.public_key)
                 .collect();
             (
-                Listener::Node,
-                Some((status, ValidatorSet { quorum, keys })),
+                PortListenerKind::Node,
+                Some((
+                    status,
+                    ObservedValidatorSet {
+                        quorum_size: quorum,
+                        validator_keys: keys,
+                    },
+                )),
             )
         }
         Err(_) => {
             let detail = "a node of another kind: it knows no axolotl_status".to_owned();
-            (Listener::Other { detail }, None)
+            (PortListenerKind::Other { detail }, None)
         }
     }
 }
@@ -457,7 +472,7 @@ fn stored_genesis_hash(data_dir: &Path) -> Option<Result<Hash, ObservationError>
         return recorded_hash().transpose();
     }
 
-    match read_if_there(&path, MAX_GENESIS_BYTES) {
+    match read_if_exists(&path, MAX_GENESIS_BYTES) {
         // A node that joined a chain with a large genesis may have the hash only.
         Ok(None) => recorded_hash().transpose(),
         Ok(Some(text)) => Some(

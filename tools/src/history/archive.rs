@@ -8,7 +8,9 @@
 use std::{collections::VecDeque, env, path::PathBuf, sync::Arc};
 
 use anyhow::Context;
-use axolotl_archive::{Archive, Base, Catalog, Pack, Route, check_space, read_pack};
+use axolotl_archive::{
+    Archive, ArchiveCatalog, Base, HistoryPack, RestoreRoute, check_space, read_pack,
+};
 use axolotl_chain::{
     Chain, GenesisState, StorageOptions, TimelineAncestry, UnverifiedBlock, read_snapshot_blocks,
     stored::StoredHistory,
@@ -19,7 +21,7 @@ use axolotl_ledger::ChainSpec;
 
 use super::{
     scratch::ScratchDir,
-    snapshot::{SnapshotBlocks, Stream},
+    snapshot::{SnapshotBlockReader, Stream},
 };
 
 /// The number of packs that stay in memory. A request may span two packs, and nodes request
@@ -32,29 +34,29 @@ pub(crate) struct ArchivedBlocks {
     spec: Arc<ChainSpec>,
     ancestry: TimelineAncestry,
     /// The packs that are not known to be lost.
-    pack_catalog: Catalog,
+    pack_catalog: ArchiveCatalog,
     /// The blocks in the packs of `pack_catalog`.
     packed_blocks: BlockRanges,
     /// The packs that were read last, with their blocks.
-    cached_packs: VecDeque<(Pack, Vec<UnverifiedBlock>)>,
+    cached_packs: VecDeque<(HistoryPack, Vec<UnverifiedBlock>)>,
     /// One route for each base, lowest first: the base and the segments that lead to the next base.
     /// Each route is paired with the blocks that its segments can still provide.
-    routes: Vec<(Route, BlockRanges)>,
-    /// The blocks of each base, in the order of `routes`.
-    base_blocks: Vec<SnapshotBlocks>,
+    routes_by_base: Vec<(RestoreRoute, BlockRanges)>,
+    /// The blocks of each base, in the order of `routes_by_base`.
+    base_blocks: Vec<SnapshotBlockReader>,
     /// The index of the base that was read last. Only this base keeps blocks in memory.
-    last_read_base: Option<usize>,
-    replay: Option<Replay>,
+    last_read_base_index: Option<usize>,
+    replay: Option<ArchiveBlockReplay>,
     /// Where to replay if the system's temporary directory cannot be written, as in a container.
-    pub(crate) spare_dir: Option<PathBuf>,
+    pub(crate) fallback_temp_dir: Option<PathBuf>,
 }
 
 /// The blocks above one base, executed again.
-struct Replay {
+struct ArchiveBlockReplay {
     route_index: usize,
     chain: Chain,
     /// The directory of `chain`. It is declared last, so that it is deleted after the chain closes.
-    dir: ScratchDir,
+    chain_dir: ScratchDir,
 }
 
 impl ArchivedBlocks {
@@ -62,34 +64,38 @@ impl ArchivedBlocks {
     pub(crate) fn new(
         archive: Arc<Archive>,
         spec: Arc<ChainSpec>,
-        catalog: &Catalog,
+        catalog: &ArchiveCatalog,
         line: &TimelineAncestry,
     ) -> Self {
-        let with_blocks = |route: Route| {
-            let blocks = BlockRanges::of(route.base.height().next(), route.end());
+        let with_blocks = |route: RestoreRoute| {
+            let blocks = BlockRanges::of(route.base_snapshot.height().next(), route.end());
             (route, blocks)
         };
         let mut history = Self {
             archive,
             spec,
             ancestry: line.clone(),
-            pack_catalog: Catalog {
+            pack_catalog: ArchiveCatalog {
                 packs: catalog.packs.clone(),
-                ..Catalog::default()
+                ..ArchiveCatalog::default()
             },
             packed_blocks: catalog.packed(line),
             cached_packs: VecDeque::new(),
-            routes: catalog.stages(line).into_iter().map(with_blocks).collect(),
+            routes_by_base: catalog
+                .routes_between_bases(line)
+                .into_iter()
+                .map(with_blocks)
+                .collect(),
             base_blocks: Vec::new(),
-            last_read_base: None,
+            last_read_base_index: None,
             replay: None,
-            spare_dir: None,
+            fallback_temp_dir: None,
         };
 
         history.base_blocks = history
-            .routes
+            .routes_by_base
             .iter()
-            .map(|(route, _)| &route.base)
+            .map(|(route, _)| &route.base_snapshot)
             .map(|base| history.blocks_of(base, base.blocks()))
             .collect();
         history
@@ -98,14 +104,14 @@ impl ArchivedBlocks {
     /// Reads a block from a pack. An unreadable pack is forgotten, and another one is tried.
     fn read_packed(&mut self, height: Height) -> Option<UnverifiedBlock> {
         while self.packed_blocks.contains(height) {
-            let has_block = |pack: &Pack| {
-                (pack.0.first..=pack.0.last).contains(&height)
+            let has_block = |pack: &HistoryPack| {
+                (pack.0.first_height..=pack.0.last_height).contains(&height)
                     && pack.0.timeline == self.ancestry.at(height).into()
             };
             if let Some((pack, blocks)) = self.cached_packs.iter().find(|(pack, _)| has_block(pack))
             {
                 return blocks
-                    .get(usize::try_from(height.0 - pack.0.first.0).ok()?)
+                    .get(usize::try_from(height.0 - pack.0.first_height.0).ok()?)
                     .cloned();
             }
 
@@ -124,7 +130,7 @@ impl ArchivedBlocks {
     }
 
     /// Returns a reader of a base's blocks, which has not opened the base yet.
-    fn blocks_of(&self, base: &Base, holds: BlockRanges) -> SnapshotBlocks {
+    fn blocks_of(&self, base: &Base, holds: BlockRanges) -> SnapshotBlockReader {
         let archive = Arc::clone(&self.archive);
         let spec = Arc::clone(&self.spec);
         let base = base.clone();
@@ -132,26 +138,28 @@ impl ArchivedBlocks {
         let stream: Stream = Arc::new(move |take| {
             Ok(archive.read_base(&base, |file| read_snapshot_blocks(&spec, file, take))??)
         });
-        SnapshotBlocks::new(stream, holds)
+        SnapshotBlockReader::new(stream, holds)
     }
 
     fn read_base(&mut self, height: Height) -> Option<UnverifiedBlock> {
         // Prefer the base that was read last, and then the lowest, which has the fewest blocks to
         // skip.
         let mut order = self
-            .last_read_base
+            .last_read_base_index
             .into_iter()
             .chain(0..self.base_blocks.len());
         let index = order.find(|index| self.base_blocks[*index].holds().contains(height))?;
 
         // Replace the previous base's reader, to free the blocks that it keeps in memory.
         if let Some(last) = self
-            .last_read_base
+            .last_read_base_index
             .replace(index)
             .filter(|last| *last != index)
         {
-            self.base_blocks[last] =
-                self.blocks_of(&self.routes[last].0.base, self.base_blocks[last].holds());
+            self.base_blocks[last] = self.blocks_of(
+                &self.routes_by_base[last].0.base_snapshot,
+                self.base_blocks[last].holds(),
+            );
         }
 
         // After a failed read the base stops listing this height, so the retry picks another base.
@@ -162,7 +170,7 @@ impl ArchivedBlocks {
 
     /// Executes the segments of route `index` until `height` is reached, and returns that block.
     fn execute(&mut self, index: usize, height: Height) -> anyhow::Result<UnverifiedBlock> {
-        let route = &self.routes[index].0;
+        let route = &self.routes_by_base[index].0;
         let replay = match self
             .replay
             .take()
@@ -171,17 +179,23 @@ impl ArchivedBlocks {
             Some(replay) => replay,
             None => self.start_replay(index)?,
         };
-        let Replay { chain, dir, .. } = self.replay.insert(replay);
+        let ArchiveBlockReplay {
+            chain,
+            chain_dir: dir,
+            ..
+        } = self.replay.insert(replay);
 
         let executed_height = chain.head().height();
         if executed_height < height {
             let legs = route
-                .legs
+                .segments_with_last_height
                 .iter()
-                .filter(|(segment, last)| *last > executed_height && segment.first <= height);
-            let remaining_route = Route {
-                base: route.base.clone(),
-                legs: legs.copied().collect(),
+                .filter(|(segment, last)| {
+                    *last > executed_height && segment.first_height <= height
+                });
+            let remaining_route = RestoreRoute {
+                base_snapshot: route.base_snapshot.clone(),
+                segments_with_last_height: legs.copied().collect(),
             };
 
             for blocks in self.archive.blocks(&remaining_route) {
@@ -197,9 +211,9 @@ impl ArchivedBlocks {
     }
 
     /// Imports the state of a route's base into a new chain in a temporary directory.
-    fn start_replay(&self, route_index: usize) -> anyhow::Result<Replay> {
+    fn start_replay(&self, route_index: usize) -> anyhow::Result<ArchiveBlockReplay> {
         let in_spare = |error| {
-            self.spare_dir
+            self.fallback_temp_dir
                 .as_deref()
                 .map_or(Err(error), ScratchDir::new_in)
         };
@@ -216,20 +230,20 @@ impl ArchivedBlocks {
             &mut |_| {},
         )?;
         self.archive
-            .read_base(&self.routes[route_index].0.base, |file| {
+            .read_base(&self.routes_by_base[route_index].0.base_snapshot, |file| {
                 chain.snapshots().import_state(file)
             })??;
-        Ok(Replay {
+        Ok(ArchiveBlockReplay {
             route_index,
             chain,
-            dir,
+            chain_dir: dir,
         })
     }
 }
 
 impl StoredHistory for ArchivedBlocks {
     fn holds(&self) -> BlockRanges {
-        let of_segments = self.routes.iter().map(|(_, blocks)| blocks.clone());
+        let of_segments = self.routes_by_base.iter().map(|(_, blocks)| blocks.clone());
         let of_bases = self.base_blocks.iter().map(StoredHistory::holds);
         of_bases
             .chain(of_segments)
@@ -243,7 +257,7 @@ impl StoredHistory for ArchivedBlocks {
         }
 
         let index = self
-            .routes
+            .routes_by_base
             .iter()
             .position(|(_, blocks)| blocks.contains(height))?;
         let executed = self.execute(index, height).inspect_err(|error| {
@@ -255,7 +269,7 @@ impl StoredHistory for ArchivedBlocks {
 
         // After a failure, stop offering the blocks of this route's segments.
         if executed.is_err() {
-            self.routes[index].1 = BlockRanges::default();
+            self.routes_by_base[index].1 = BlockRanges::default();
             self.replay = None;
         }
         executed.ok()

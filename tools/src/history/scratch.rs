@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_new_directory_deletes_only_those_of_killed_processes() {
+    fn creating_a_scratch_directory_deletes_only_scratch_directories_left_by_killed_processes() {
         let parent = tempfile::tempdir().unwrap();
         let running = ScratchDir::new_in(parent.path()).unwrap();
         let [killed, unrelated, link] =

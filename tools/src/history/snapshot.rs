@@ -37,24 +37,24 @@ pub(crate) fn file_stream(path: PathBuf, spec: Arc<ChainSpec>) -> Stream {
 }
 
 /// Reads a snapshot's blocks by height, through a window that slides down the stream.
-pub(crate) struct SnapshotBlocks {
+pub(crate) struct SnapshotBlockReader {
     stream: Stream,
     available_blocks: BlockRanges,
     /// Receives the batches of the current pass over the stream.
-    batches: Option<Receiver<Vec<UnverifiedBlock>>>,
+    batch_receiver: Option<Receiver<Vec<UnverifiedBlock>>>,
     /// The blocks that were read last.
-    window: BTreeMap<Height, UnverifiedBlock>,
+    block_window: BTreeMap<Height, UnverifiedBlock>,
     window_bytes: usize,
 }
 
-impl SnapshotBlocks {
+impl SnapshotBlockReader {
     /// Returns the blocks of a stream, which is opened when the first block is requested.
     pub(crate) fn new(stream: Stream, holds: BlockRanges) -> Self {
         Self {
             stream,
             available_blocks: holds,
-            batches: None,
-            window: BTreeMap::new(),
+            batch_receiver: None,
+            block_window: BTreeMap::new(),
             window_bytes: 0,
         }
     }
@@ -76,31 +76,31 @@ impl SnapshotBlocks {
             }
         });
 
-        self.batches = Some(batches);
-        self.window = BTreeMap::new();
+        self.batch_receiver = Some(batches);
+        self.block_window = BTreeMap::new();
         self.window_bytes = 0;
     }
 
     /// Reads from the stream until the window reaches down to `height`, or the stream ends.
     fn read_down_to(&mut self, height: Height) {
         while self
-            .window
+            .block_window
             .first_key_value()
             .is_none_or(|(lowest, _)| *lowest > height)
             && let Some(batch) = self
-                .batches
+                .batch_receiver
                 .as_ref()
                 .and_then(|batches| batches.recv().ok())
         {
             for block in batch {
                 self.window_bytes += size_of_block(&block);
-                self.window.insert(block.proof.height(), block);
+                self.block_window.insert(block.proof.height(), block);
             }
 
             // Evict the highest blocks, but never the requested block or any below it.
             while self.window_bytes > MAX_WINDOW_BYTES
                 && let Some(highest) = self
-                    .window
+                    .block_window
                     .last_entry()
                     .filter(|entry| *entry.key() > height)
             {
@@ -110,7 +110,7 @@ impl SnapshotBlocks {
     }
 }
 
-impl StoredHistory for SnapshotBlocks {
+impl StoredHistory for SnapshotBlockReader {
     fn holds(&self) -> BlockRanges {
         self.available_blocks.clone()
     }
@@ -120,7 +120,7 @@ impl StoredHistory for SnapshotBlocks {
 
         // The stream runs only downwards, so a block above the window needs a new pass.
         let is_above_window = self
-            .window
+            .block_window
             .last_key_value()
             .is_none_or(|(highest, _)| *highest < height);
         if is_above_window {
@@ -129,13 +129,13 @@ impl StoredHistory for SnapshotBlocks {
         self.read_down_to(height);
 
         // Try once more: the stream's connection may have timed out while no block was requested.
-        if !self.window.contains_key(&height) {
+        if !self.block_window.contains_key(&height) {
             self.restart();
             self.read_down_to(height);
         }
 
         // A stream that cannot reach this block cannot reach any lower one, so stop offering them.
-        let found = self.window.get(&height).cloned();
+        let found = self.block_window.get(&height).cloned();
         if found.is_none() {
             self.available_blocks = self
                 .available_blocks

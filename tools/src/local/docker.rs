@@ -3,7 +3,7 @@
 pub(crate) mod client;
 pub(crate) mod running;
 
-use axolotl_settings::{Role, Sources};
+use axolotl_settings::{Role, SettingSources};
 
 /// The Docker label that names the network to which a container or volume belongs.
 pub(crate) const NETWORK: &str = "org.axolotl.network";
@@ -11,7 +11,7 @@ pub(crate) const NETWORK: &str = "org.axolotl.network";
 pub(crate) const DEFAULT_NETWORK: &str = "axolotl_blockchain";
 
 /// Returns the network that the settings name.
-pub(crate) fn network(sources: &Sources) -> String {
+pub(crate) fn network(sources: &SettingSources) -> String {
     sources
         .get(Role::Registry, "DOCKER_NETWORK")
         .map_or(DEFAULT_NETWORK.to_owned(), |name| name.text)

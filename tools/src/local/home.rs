@@ -19,9 +19,9 @@ use std::{
 };
 
 use anyhow::{Context, anyhow, bail, ensure};
-use axolotl_client::output::{self, Usage};
+use axolotl_client::output::{self, UsageError};
 use axolotl_common::{NodeId, genesis::GenesisDocument};
-use axolotl_files::read_if_there;
+use axolotl_files::read_if_exists;
 use axolotl_genesis::read_served;
 use axolotl_large_genesis::staged::SUMMARY_FILE;
 use axolotl_storage::{DataDir, data_dir::MAX_GENESIS_BYTES};
@@ -54,7 +54,7 @@ const LEGACY_MARK: &str = "axolotl-home";
 
 /// A directory with everything that a local chain keeps.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Home {
+pub(crate) struct ChainHome {
     path: PathBuf,
 }
 
@@ -76,12 +76,12 @@ pub(crate) struct Description {
 
 /// The lock of a home, held until it is dropped.
 #[derive(Debug)]
-pub(crate) struct Lock(File);
+pub(crate) struct HomeLock(File);
 
-impl Lock {
+impl HomeLock {
     /// Empties the lock file after a failed start or stop, so that the file does not name an
     /// operation that did not happen.
-    pub(crate) fn withdraw(&self) {
+    pub(crate) fn clear_operation(&self) {
         // Ignore a failure: the caller is already reporting an error.
         let _ = self.0.set_len(0);
     }
@@ -127,7 +127,7 @@ fn write_error(path: &Path, error: &io::Error) -> anyhow::Error {
     anyhow!("{}: {error}{remedy}", path.display())
 }
 
-impl Home {
+impl ChainHome {
     /// Returns the home in `path`, or by default in `~/.axolotl/chain`.
     ///
     /// # Errors
@@ -139,7 +139,7 @@ impl Home {
                 let home = std::env::home_dir().filter(|home| !home.as_os_str().is_empty());
                 let missing =
                     "no home directory: specify one for the chain with --home or AXOLOTL_HOME";
-                let home = home.ok_or_else(|| Usage(missing.to_owned()))?;
+                let home = home.ok_or_else(|| UsageError(missing.to_owned()))?;
                 home.join(".axolotl/chain")
             }
         };
@@ -150,7 +150,7 @@ impl Home {
         let is_root = path.parent().is_none();
         ensure!(
             !is_root && (path.is_dir() || !path.exists()),
-            Usage(format!(
+            UsageError(format!(
                 "AXOLOTL_HOME={shown}: cannot be the home of a chain; choose a dedicated directory"
             ))
         );
@@ -186,7 +186,7 @@ impl Home {
     }
 
     /// Returns the number of validators that the chain was created with.
-    pub(crate) fn validators(&self) -> Option<usize> {
+    pub(crate) fn initial_validator_count(&self) -> Option<usize> {
         self.description()
             .map(|description| description.nodes)
             .or_else(|| Some(self.genesis()?.axolotl().validators.len()))
@@ -244,10 +244,10 @@ impl Home {
     }
 
     /// Takes the lock if it is free, without writing an operation to the lock file.
-    pub(crate) fn try_lock(&self) -> Option<Lock> {
+    pub(crate) fn try_lock(&self) -> Option<HomeLock> {
         let file = File::open(self.join("home.lock")).ok()?;
         flock(&file, FlockOperation::NonBlockingLockExclusive).ok()?;
-        Some(Lock(file))
+        Some(HomeLock(file))
     }
 
     /// Returns the chain's genesis as its nodes keep it. For a genesis with many accounts, returns
@@ -256,14 +256,14 @@ impl Home {
         let nodes = fs::read_dir(self.join("nodes")).ok()?.flatten();
         let copies = nodes.map(|node| node.path().join("data/genesis.json"));
         let mut files = iter::once(self.join("registry").join(SUMMARY_FILE)).chain(copies);
-        files.find_map(|file| read_served(&read_if_there(&file, MAX_GENESIS_BYTES).ok()??).ok())
+        files.find_map(|file| read_served(&read_if_exists(&file, MAX_GENESIS_BYTES).ok()??).ok())
     }
 
     /// Writes the description.
     ///
     /// # Errors
     /// When the file cannot be written.
-    pub(crate) fn describe(&self, description: &Description) -> anyhow::Result<()> {
+    pub(crate) fn write_description(&self, description: &Description) -> anyhow::Result<()> {
         let path = self.join("home.json");
         let temporary_path = self.join("home.json.new");
         fs::write(&temporary_path, serde_json::to_vec_pretty(description)?)
@@ -280,7 +280,7 @@ impl Home {
     ///
     /// # Errors
     /// When the directory cannot be made or the file cannot be written.
-    pub(crate) fn lock(&self, operation: &str) -> anyhow::Result<Option<Lock>> {
+    pub(crate) fn lock(&self, operation: &str) -> anyhow::Result<Option<HomeLock>> {
         let path = self.join("home.lock");
         loop {
             if operation == "start" {
@@ -345,7 +345,7 @@ impl Home {
             file.rewind()?;
             writeln!(file, "{operation}, process {}", std::process::id())
                 .map_err(|error| write_error(&path, &error))?;
-            return Ok(Some(Lock(file)));
+            return Ok(Some(HomeLock(file)));
         }
     }
 
@@ -436,28 +436,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn spellings_of_one_home_are_equal() {
+    fn different_paths_to_the_same_chain_directory_compare_equal() {
         let directory = tempfile::tempdir().unwrap();
         let root = fs::canonicalize(directory.path()).unwrap();
         fs::create_dir(root.join("a place")).unwrap();
         std::os::unix::fs::symlink("a place", root.join("link")).unwrap();
-        let expected = Home::new(Some(&root.join("a place/chain"))).unwrap();
+        let expected = ChainHome::new(Some(&root.join("a place/chain"))).unwrap();
         for spelling in [
             "a place//chain/",
             "link/chain",
             "./a place/../link/./chain",
             "gone/../link/chain",
         ] {
-            let home = Home::new(Some(&root.join(spelling))).unwrap();
+            let home = ChainHome::new(Some(&root.join(spelling))).unwrap();
             assert_eq!(home, expected, "{spelling}");
         }
-        assert!(Home::new(Some(Path::new("/"))).is_err());
+        assert!(ChainHome::new(Some(Path::new("/"))).is_err());
     }
 
     #[test]
     fn a_wipe_keeps_files_that_do_not_belong_to_the_chain() {
         let directory = tempfile::tempdir().unwrap();
-        let home = Home::new(Some(&directory.path().join("chain"))).unwrap();
+        let home = ChainHome::new(Some(&directory.path().join("chain"))).unwrap();
         assert!(
             home.lock("stop").unwrap().is_none(),
             "there is nothing to lock"
@@ -470,7 +470,7 @@ mod tests {
             port: 2,
             detached: true,
         };
-        home.describe(&description).unwrap();
+        home.write_description(&description).unwrap();
         assert_eq!(home.description(), Some(description));
         fs::create_dir_all(home.join("nodes/node1")).unwrap();
         fs::create_dir_all(home.join("gateway")).unwrap();

@@ -11,7 +11,9 @@ use std::{
 use anyhow::Context;
 use axolotl_registry_server::config::ServeArgs;
 use axolotl_service::log_files;
-use axolotl_settings::{Catalogue, Role, SettingsFile, Sources, catalogue::command_of};
+use axolotl_settings::{
+    Role, SettingSources, SettingsCatalogue, SettingsFile, catalogue::command_of,
+};
 use tokio::process::Command;
 
 /// The executable of this process. It can be executed even after its file was deleted.
@@ -22,11 +24,11 @@ pub type Environment = HashMap<OsString, OsString>;
 
 /// Everything that it takes to start a process, or to restart it as it was.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Launch {
+pub(crate) struct ProcessSpec {
     pub(crate) program: PathBuf,
     pub(crate) arguments: Vec<String>,
     pub(crate) environment: Environment,
-    pub(crate) directory: PathBuf,
+    pub(crate) working_dir: PathBuf,
 }
 
 /// Returns the path that a program was started from, without the suffix that Linux appends once the
@@ -50,9 +52,9 @@ pub(crate) fn withhold_descriptors<'a>(settings: impl Iterator<Item = &'a str>) 
     close_fds::set_fds_cloexec_threadsafe(3, &kept_descriptors);
 }
 
-impl Launch {
+impl ProcessSpec {
     /// Describes a subcommand of this program.
-    pub(crate) fn own(
+    pub(crate) fn of_subcommand(
         arguments: &[&str],
         environment: Environment,
         directory: &Path,
@@ -62,17 +64,17 @@ impl Launch {
             program: installed_path(&exe),
             arguments: arguments.iter().map(ToString::to_string).collect(),
             environment,
-            directory: directory.to_owned(),
+            working_dir: directory.to_owned(),
         })
     }
 
     /// Sets an environment variable.
-    pub(crate) fn set(&mut self, name: &str, value: impl Into<OsString>) {
+    pub(crate) fn set_variable(&mut self, name: &str, value: impl Into<OsString>) {
         self.environment.insert(name.into(), value.into());
     }
 
     /// Removes an environment variable.
-    pub(crate) fn unset(&mut self, name: &str) {
+    pub(crate) fn unset_variable(&mut self, name: &str) {
         self.environment.remove(OsStr::new(name));
     }
 
@@ -84,23 +86,23 @@ impl Launch {
 
     fn value_in_settings_file(&self, variable: &str) -> Option<OsString> {
         let file = self
-            .directory
+            .working_dir
             .join(self.flag_or_variable("--config", "AXOLOTL_CONFIG")?);
         let subcommand = self.arguments.first()?;
         let role = Role::SERVICES
             .into_iter()
             .find(|role| subcommand == role.name())?;
 
-        let catalogue = Catalogue::new(&[(Role::Registry, &command_of::<ServeArgs>())]);
-        let mut sources = Sources::new(catalogue, self.environment.clone());
+        let catalogue = SettingsCatalogue::new(&[(Role::Registry, &command_of::<ServeArgs>())]);
+        let mut sources = SettingSources::new(catalogue, self.environment.clone());
         // Read only a regular file, because reading a pipe would block.
-        sources.config = file.is_file().then(|| SettingsFile::read(&file).ok())?;
+        sources.config_file = file.is_file().then(|| SettingsFile::read(&file).ok())?;
         Some(sources.get(role, variable)?.text.into())
     }
 
     /// Returns an option's value as a path, resolved against the process's working directory.
     pub(crate) fn path(&self, flag: &str, variable: &str) -> Option<PathBuf> {
-        Some(self.directory.join(self.option(flag, variable)?))
+        Some(self.working_dir.join(self.option(flag, variable)?))
     }
 
     fn flag_or_variable(&self, flag: &str, variable: &str) -> Option<OsString> {
@@ -133,7 +135,7 @@ impl Launch {
             .args(&self.arguments)
             .env_clear()
             .envs(&self.environment)
-            .current_dir(&self.directory)
+            .current_dir(&self.working_dir)
             .stdin(Stdio::null());
 
         // A registry that starts its nodes from the missing file needs the same substitute.
@@ -149,7 +151,7 @@ impl Launch {
 
     /// Returns a command that appends its output to `log`. It runs in a process group of its own,
     /// so that Ctrl-C in this terminal does not reach it.
-    pub(crate) fn background(&self, log: &Path) -> anyhow::Result<Command> {
+    pub(crate) fn background_command(&self, log: &Path) -> anyhow::Result<Command> {
         let file = log_files::open(log).with_context(|| log.display().to_string())?;
         let mut command = self.command();
         command
@@ -167,13 +169,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_log_continues_on_a_new_line() {
+    fn a_launch_adds_a_newline_to_a_log_that_ends_in_the_middle_of_a_line() {
         let directory = tempfile::tempdir().unwrap();
         let log = directory.path().join("log");
-        let launch = Launch::own(&[], Environment::new(), directory.path()).unwrap();
+        let launch = ProcessSpec::of_subcommand(&[], Environment::new(), directory.path()).unwrap();
         for (before, after) in [("", ""), ("cut", "cut\n"), ("whole\n", "whole\n")] {
             fs::write(&log, before).unwrap();
-            launch.background(&log).unwrap();
+            launch.background_command(&log).unwrap();
             assert_eq!(fs::read_to_string(&log).unwrap(), after);
         }
     }

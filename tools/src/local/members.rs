@@ -20,7 +20,7 @@ use std::{
 };
 
 use anyhow::Context;
-use axolotl_client::options::asked_at;
+use axolotl_client::options::connect_address;
 use axolotl_service::proc_fs;
 use procfs::process::{Process, StatFlags, all_processes};
 use rustix::{
@@ -29,8 +29,8 @@ use rustix::{
 };
 
 use super::{
-    home::Home,
-    launch::{Launch, installed_path},
+    home::ChainHome,
+    launch::{ProcessSpec, installed_path},
 };
 
 /// Variable with the home that a gateway or supervisor belongs to.
@@ -42,14 +42,14 @@ const EXEC_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// What a process does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Role {
+pub(crate) enum ProcessRole {
     Registry,
     Gateway,
     Node,
     Supervisor,
 }
 
-impl Role {
+impl ProcessRole {
     /// The roles that the supervisor restarts. Nodes are restarted by the registry.
     pub(crate) const SERVICES: [Self; 2] = [Self::Registry, Self::Gateway];
 
@@ -64,12 +64,12 @@ impl Role {
     }
 
     /// Returns the log of a service or of the supervisor.
-    pub(crate) fn log(self, home: &Home) -> PathBuf {
+    pub(crate) fn log(self, home: &ChainHome) -> PathBuf {
         home.join(&format!("{self}.log"))
     }
 }
 
-impl fmt::Display for Role {
+impl fmt::Display for ProcessRole {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Registry => "registry",
@@ -82,20 +82,20 @@ impl fmt::Display for Role {
 
 /// A process of Axolotl.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Member {
+pub(crate) struct ChainProcess {
     pub(crate) pid: u32,
     /// The start time from `/proc`, which tells this process from a later one with the same PID.
-    pub(crate) started: u64,
-    pub(crate) role: Role,
+    pub(crate) start_time_ticks: u64,
+    pub(crate) role: ProcessRole,
     /// The data directory of a registry or node, or the home of a gateway or supervisor.
-    pub(crate) directory: PathBuf,
+    pub(crate) data_dir_or_home: PathBuf,
     /// Where a registry or gateway is reached.
-    pub(crate) address: SocketAddr,
+    pub(crate) service_address: SocketAddr,
     /// How the process was started.
-    pub(crate) launch: Launch,
+    pub(crate) process_spec: ProcessSpec,
 }
 
-impl Member {
+impl ChainProcess {
     /// Reads a process of this program. Returns `None` if it has no role, or cannot be inspected.
     fn read(process: &Process) -> Option<Self> {
         // Between fork and exec a child looks like its parent.
@@ -113,26 +113,26 @@ impl Member {
 
         let argument_strs: Vec<&str> = arguments.iter().map(String::as_str).collect();
         let role = match argument_strs[..] {
-            ["registry", "serve", ..] => Role::Registry,
-            ["gateway", ..] => Role::Gateway,
-            ["node", ..] => Role::Node,
-            ["supervise", ..] => Role::Supervisor,
+            ["registry", "serve", ..] => ProcessRole::Registry,
+            ["gateway", ..] => ProcessRole::Gateway,
+            ["node", ..] => ProcessRole::Node,
+            ["supervise", ..] => ProcessRole::Supervisor,
             _ => return None,
         };
-        let launch = Launch {
+        let launch = ProcessSpec {
             program: installed_path(&process.exe().ok()?),
             arguments,
             environment: process.environ().ok()?,
-            directory: process.cwd().unwrap_or_default(),
+            working_dir: process.cwd().unwrap_or_default(),
         };
 
         let option = |flag: &str, variable: &str| launch.option(flag, variable);
         let (directory, port) = match role {
-            Role::Registry => (
+            ProcessRole::Registry => (
                 option("--data-dir", "DATA_DIR").unwrap_or("registry-data".into()),
                 option("--port", "PORT").unwrap_or("9090".into()),
             ),
-            Role::Gateway => (
+            ProcessRole::Gateway => (
                 launch
                     .environment
                     .get(OsStr::new(HOME_VARIABLE))
@@ -140,11 +140,11 @@ impl Member {
                     .clone(),
                 option("--port", "GATEWAY_PORT").unwrap_or("8545".into()),
             ),
-            Role::Node => (
+            ProcessRole::Node => (
                 option("--data-dir", "DATA_DIR").unwrap_or("data".into()),
                 OsString::new(),
             ),
-            Role::Supervisor => (option("--home", HOME_VARIABLE)?, OsString::new()),
+            ProcessRole::Supervisor => (option("--home", HOME_VARIABLE)?, OsString::new()),
         };
         let host = option("--bind-addr", "BIND_ADDR").and_then(|host| host.to_str()?.parse().ok());
         let port = port.to_str().and_then(|port| port.parse().ok());
@@ -152,23 +152,26 @@ impl Member {
         let pid = u32::try_from(process.pid()).ok()?;
         Some(Self {
             pid,
-            started: proc_fs::running(pid)?.starttime,
+            start_time_ticks: proc_fs::running(pid)?.starttime,
             role,
-            directory: launch.directory.join(directory),
-            address: SocketAddr::new(host.map_or(DEFAULT_HOST, asked_at), port.unwrap_or(0)),
-            launch,
+            data_dir_or_home: launch.working_dir.join(directory),
+            service_address: SocketAddr::new(
+                host.map_or(DEFAULT_HOST, connect_address),
+                port.unwrap_or(0),
+            ),
+            process_spec: launch,
         })
     }
 
     /// Returns whether the process is a node that follows upstreams, and so never votes.
     pub(crate) fn is_follower(&self) -> bool {
-        let upstreams = self.launch.option("--follow", "FOLLOW");
-        self.role == Role::Node && upstreams.is_some_and(|urls| !urls.is_empty())
+        let upstreams = self.process_spec.option("--follow", "FOLLOW");
+        self.role == ProcessRole::Node && upstreams.is_some_and(|urls| !urls.is_empty())
     }
 
     /// Returns whether the process still runs.
     pub(crate) fn is_alive(&self) -> bool {
-        proc_fs::running(self.pid).is_some_and(|stat| stat.starttime == self.started)
+        proc_fs::running(self.pid).is_some_and(|stat| stat.starttime == self.start_time_ticks)
     }
 
     /// Sends a signal, unless the process has ended.
@@ -181,36 +184,36 @@ impl Member {
     }
 }
 
-impl fmt::Display for Member {
+impl fmt::Display for ChainProcess {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let port = self.address.port();
-        let directory = self.directory.display();
+        let port = self.service_address.port();
+        let directory = self.data_dir_or_home.display();
 
         write!(f, "process {}: a {} ", self.pid, self.role)?;
         match self.role {
-            Role::Registry => write!(f, "at port {port} with its data in {directory}"),
-            Role::Gateway => write!(f, "at port {port} of the chain in {directory}"),
-            Role::Node => write!(f, "with its data in {directory}"),
-            Role::Supervisor => write!(f, "of the chain in {directory}"),
+            ProcessRole::Registry => write!(f, "at port {port} with its data in {directory}"),
+            ProcessRole::Gateway => write!(f, "at port {port} of the chain in {directory}"),
+            ProcessRole::Node => write!(f, "with its data in {directory}"),
+            ProcessRole::Supervisor => write!(f, "of the chain in {directory}"),
         }
     }
 }
 
 /// Starts a service in the background. Returns `None` if the service exits at once.
 pub(crate) async fn spawn(
-    home: &Home,
-    role: Role,
-    launch: &Launch,
-) -> anyhow::Result<Option<Member>> {
-    let child = launch.background(&role.log(home))?.spawn();
+    home: &ChainHome,
+    role: ProcessRole,
+    launch: &ProcessSpec,
+) -> anyhow::Result<Option<ChainProcess>> {
+    let child = launch.background_command(&role.log(home))?.spawn();
     let mut child = child.with_context(|| format!("starting {}", launch.program.display()))?;
 
     // Poll, because `spawn` may return before `/proc` shows the new arguments and environment.
     while let (None, Some(pid)) = (child.try_wait()?, child.id()) {
-        let member = Member::read(&Process::new(pid.try_into()?)?);
-        let is_loaded = |member: &Member| {
+        let member = ChainProcess::read(&Process::new(pid.try_into()?)?);
+        let is_loaded = |member: &ChainProcess| {
             member.role == role
-                && member.launch.environment.is_empty() == launch.environment.is_empty()
+                && member.process_spec.environment.is_empty() == launch.environment.is_empty()
         };
         if member.as_ref().is_some_and(is_loaded) {
             // Reap the child when it exits, so that it leaves no zombie.
@@ -231,16 +234,16 @@ fn runs_axolotl(process: &Process, own_program: &Path) -> bool {
 }
 
 /// Returns all visible processes of Axolotl, sorted by PID.
-pub(crate) fn all() -> Vec<Member> {
+pub(crate) fn all() -> Vec<ChainProcess> {
     let Ok(processes) = all_processes() else {
         return Vec::new();
     };
 
     let own_program = installed_path(&std::env::current_exe().unwrap_or_default());
-    let mut all: Vec<Member> = processes
+    let mut all: Vec<ChainProcess> = processes
         .flatten()
         .filter(|process| runs_axolotl(process, &own_program))
-        .filter_map(|process| Member::read(&process))
+        .filter_map(|process| ChainProcess::read(&process))
         .collect();
     all.sort_by_key(|member| member.pid);
     all
@@ -250,27 +253,27 @@ pub(crate) fn all() -> Vec<Member> {
 pub fn gateway_at(address: SocketAddr) -> Option<u32> {
     all()
         .into_iter()
-        .find(|member| member.role == Role::Gateway && member.address == address)
+        .find(|member| member.role == ProcessRole::Gateway && member.service_address == address)
         .map(|member| member.pid)
 }
 
 /// Returns the processes of a home.
-pub(crate) fn of(home: &Home) -> Vec<Member> {
+pub(crate) fn of_home(home: &ChainHome) -> Vec<ChainProcess> {
     let holders = lock_holders(home);
     let mut members = all();
     members.retain(|member| {
-        member.directory.starts_with(home.path()) || holders.contains_key(&member.pid)
+        member.data_dir_or_home.starts_with(home.path()) || holders.contains_key(&member.pid)
     });
     members
 }
 
 /// Returns the process of a home that has this role.
-pub(crate) fn find(home: &Home, role: Role) -> Option<Member> {
-    of(home).into_iter().find(|member| member.role == role)
+pub(crate) fn find(home: &ChainHome, role: ProcessRole) -> Option<ChainProcess> {
+    of_home(home).into_iter().find(|member| member.role == role)
 }
 
 /// Returns the files that processes lock while they use a directory of this home.
-fn lock_files(home: &Home) -> Vec<PathBuf> {
+fn lock_files(home: &ChainHome) -> Vec<PathBuf> {
     let mut files = vec![home.join("registry/store/db")];
     if let Ok(nodes) = fs::read_dir(home.join("nodes")) {
         files.extend(nodes.flatten().map(|node| node.path().join("data/lock")));
@@ -280,7 +283,7 @@ fn lock_files(home: &Home) -> Vec<PathBuf> {
 }
 
 /// Returns the visible processes that hold locks on files of this home, with the files.
-fn lock_holders(home: &Home) -> BTreeMap<u32, PathBuf> {
+fn lock_holders(home: &ChainHome) -> BTreeMap<u32, PathBuf> {
     let locks = procfs::locks().unwrap_or_default();
     let mut holders = BTreeMap::new();
     for file in lock_files(home) {
@@ -316,9 +319,9 @@ fn has_open(pid: u32, file: &fs::Metadata) -> bool {
 ///
 /// Call this only while the home's registry is stopped. It briefly takes the nodes' locks, so a
 /// node that started at that moment would be refused.
-pub(crate) fn strangers(home: &Home) -> Vec<String> {
+pub(crate) fn foreign_users(home: &ChainHome) -> Vec<String> {
     let holders = lock_holders(home);
-    let members = of(home);
+    let members = of_home(home);
 
     let mut strangers = Vec::new();
     for (pid, file) in &holders {
@@ -369,10 +372,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn options_are_read_as_the_programs_do() {
+    fn a_process_option_is_read_from_its_flag_or_else_from_a_nonempty_environment_variable() {
         let variables = [("DATA_DIR".into(), "v".into()), ("EMPTY".into(), "".into())].into();
         let words = ["node", "--data-dir", "a", "--port=5"];
-        let launch = Launch::own(&words, variables, Path::new("/")).unwrap();
+        let launch = ProcessSpec::of_subcommand(&words, variables, Path::new("/")).unwrap();
         let read = |flag, variable| launch.option(flag, variable);
         assert_eq!(read("--data-dir", "DATA_DIR"), Some("a".into()));
         assert_eq!(read("--port", "PORT"), Some("5".into()));
@@ -383,20 +386,20 @@ mod tests {
     #[test]
     fn a_lock_shows_who_uses_a_home() {
         let directory = tempfile::tempdir().unwrap();
-        let home = Home::new(Some(directory.path())).unwrap();
+        let home = ChainHome::new(Some(directory.path())).unwrap();
         let data = home.join("nodes/node1/data");
         fs::create_dir_all(&data).unwrap();
         fs::write(data.join("lock"), "").unwrap();
-        assert_eq!(strangers(&home), [""; 0]);
+        assert_eq!(foreign_users(&home), [""; 0]);
         let lock = File::open(data.join("lock")).unwrap();
         flock(&lock, FlockOperation::NonBlockingLockExclusive).unwrap();
-        let strangers = strangers(&home);
+        let strangers = foreign_users(&home);
         let own = format!("process {} ", std::process::id());
         assert!(
             strangers.len() == 1 && strangers[0].starts_with(&own),
             "{strangers:?}"
         );
         // This is no program of a chain.
-        assert_eq!(of(&home), []);
+        assert_eq!(of_home(&home), []);
     }
 }

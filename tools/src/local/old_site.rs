@@ -4,20 +4,20 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use axolotl_client::{
-    http::client_of,
-    json_rpc::{JsonRpc, RpcError},
+    http::client_with_token,
+    json_rpc::{JsonRpcClient, RpcError},
     options::check_url,
     output,
 };
 use axolotl_common::Hash;
-use axolotl_service::http_client::{Trust, is_loopback};
+use axolotl_service::http_client::{TlsTrust, is_loopback};
 use axolotl_storage::DataDir;
 use futures::future::try_join_all;
 use serde_json::json;
 
 use super::{
-    home::Home,
-    members::{self, Member, Role},
+    home::ChainHome,
+    members::{self, ChainProcess, ProcessRole},
 };
 
 /// A node that stays silent for this long counts as gone.
@@ -28,19 +28,20 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Fails if a node runs on this machine, or may be answering at one of `urls` (which the operator
 /// named) or `former_urls` (which the chain's nodes once had). The processes of `home` do not
 /// count, because the caller will stop or start them.
-pub(crate) async fn ensure_only(
+pub(crate) async fn ensure_no_survivors(
     genesis: Hash,
     urls: &[String],
     former_urls: &[String],
-    home: Option<&Home>,
+    home: Option<&ChainHome>,
 ) -> anyhow::Result<()> {
     let local_nodes = members::all().into_iter().filter(|member| {
-        member.role == Role::Node
-            && home.is_none_or(|home| !member.directory.starts_with(home.path()))
-            && DataDir::genesis_hash_in(&member.directory).is_ok_and(|hash| hash == Some(genesis))
+        member.role == ProcessRole::Node
+            && home.is_none_or(|home| !member.data_dir_or_home.starts_with(home.path()))
+            && DataDir::genesis_hash_in(&member.data_dir_or_home)
+                .is_ok_and(|hash| hash == Some(genesis))
     });
-    let (followers, peers): (Vec<_>, Vec<_>) = local_nodes.partition(Member::is_follower);
-    let mut alive: Vec<String> = peers.iter().map(Member::to_string).collect();
+    let (followers, peers): (Vec<_>, Vec<_>) = local_nodes.partition(ChainProcess::is_follower);
+    let mut alive: Vec<String> = peers.iter().map(ChainProcess::to_string).collect();
 
     // Any server at a URL may be a node of the chain, except at a former loopback address: another
     // program of this machine may have taken that port since.
@@ -59,7 +60,7 @@ pub(crate) async fn ensure_only(
         alive.join("\n  ")
     );
 
-    let followers: Vec<String> = followers.iter().map(Member::to_string).collect();
+    let followers: Vec<String> = followers.iter().map(ChainProcess::to_string).collect();
     ensure!(
         followers.is_empty(),
         "followers of the chain still run on this machine, and may hold later blocks than the backup:\n  {}\nStop them. To keep \
@@ -90,7 +91,10 @@ pub(crate) async fn sign_of_life(
 
     // Accept any certificate. No secret is sent, and a node with an untrusted certificate must not
     // be mistaken for one that is gone.
-    let node = JsonRpc::over(client_of(Trust::Everybody, None, CALL_TIMEOUT)?, url)?;
+    let node = JsonRpcClient::with_http_client(
+        client_with_token(TlsTrust::Everybody, None, CALL_TIMEOUT)?,
+        url,
+    )?;
     Ok(match node.call("axolotl_status", json!([])).await {
         Ok(status) => match status["genesis_hash"].as_str().map(str::parse::<Hash>) {
             Some(Ok(other)) if other != genesis => None,

@@ -12,12 +12,12 @@ use std::{
 
 use anyhow::Context;
 use axolotl_client::output;
-use axolotl_files::{remove_if_there, write_atomic};
-use axolotl_settings::{Launcher, Plan, Role, SettingsFile, Sources};
+use axolotl_files::{remove_if_exists, write_atomic};
+use axolotl_settings::{Launcher, Role, SettingSources, SettingsFile, SettingsPlan};
 use clap::Args;
 
-use super::{docker::network, home::Home};
-use crate::settings::{Settings, entries};
+use super::{docker::network, home::ChainHome};
+use crate::settings::{ProcessSettings, entries};
 
 /// The files that hold, in this order: the path of the settings file, a copy of that file, and the
 /// names of the last start's security settings.
@@ -40,8 +40,8 @@ pub struct SiteArgs {
 }
 
 impl SiteArgs {
-    pub(crate) fn home(&self) -> anyhow::Result<Home> {
-        Home::new(self.home.as_deref())
+    pub(crate) fn home(&self) -> anyhow::Result<ChainHome> {
+        ChainHome::new(self.home.as_deref())
     }
 
     /// Returns whether the chain consists of containers.
@@ -81,7 +81,7 @@ impl SiteArgs {
     ///
     /// # Errors
     /// When one of these files cannot be read.
-    pub fn recall(&self, sources: &mut Sources) -> anyhow::Result<()> {
+    pub fn recall(&self, sources: &mut SettingSources) -> anyhow::Result<()> {
         let env_file = self.env_file()?;
         if self.docker && env_file.exists() {
             sources.env_file = Some(SettingsFile::read(&env_file)?);
@@ -89,7 +89,7 @@ impl SiteArgs {
 
         let directory = self.directory()?;
         let [path_file, copy, _] = REMEMBERED.map(|name| directory.join(name));
-        if sources.config.is_some() || !path_file.exists() {
+        if sources.config_file.is_some() || !path_file.exists() {
             return Ok(());
         }
         let origin = fs::read(&path_file).with_context(|| path_file.display().to_string())?;
@@ -106,13 +106,13 @@ impl SiteArgs {
             ));
         }
 
-        sources.config = Some(file);
-        sources.is_remembered = true;
+        sources.config_file = Some(file);
+        sources.is_config_remembered = true;
         Ok(())
     }
 
     /// Returns the ports of gateway and registry at the last start.
-    pub(crate) fn ports(&self, sources: &Sources) -> Option<[u16; 2]> {
+    pub(crate) fn ports(&self, sources: &SettingSources) -> Option<[u16; 2]> {
         if !self.docker {
             return self
                 .home()
@@ -144,8 +144,8 @@ impl SiteArgs {
     }
 
     /// Remembers the settings file, if there is one.
-    pub(crate) fn remember(&self, sources: &Sources) -> anyhow::Result<()> {
-        let Some(file) = &sources.config else {
+    pub(crate) fn remember(&self, sources: &SettingSources) -> anyhow::Result<()> {
+        let Some(file) = &sources.config_file else {
             return Ok(());
         };
 
@@ -157,11 +157,11 @@ impl SiteArgs {
 
     /// Records the names of this start's security settings, and warns of any that only the last
     /// start had. Such a setting is easily lost, because environment variables are not remembered.
-    pub(crate) fn track_protection(&self, plan: &Plan) -> anyhow::Result<()> {
+    pub(crate) fn track_protection(&self, plan: &SettingsPlan) -> anyhow::Result<()> {
         let directory = self.directory()?;
         let [.., file] = REMEMBERED.map(|name| directory.join(name));
         let previous_names = fs::read_to_string(&file).unwrap_or_default();
-        let current_names = plan.protection();
+        let current_names = plan.security_setting_names();
 
         for name in previous_names
             .lines()
@@ -173,7 +173,7 @@ impl SiteArgs {
         }
 
         if current_names.is_empty() {
-            remove_if_there(&file)?;
+            remove_if_exists(&file)?;
             return Ok(());
         }
         Ok(write_atomic(
@@ -183,7 +183,7 @@ impl SiteArgs {
     }
 
     /// Returns whether `up` has started the chain here, and the last start had no security setting.
-    pub(crate) fn was_open(&self, sources: &Sources) -> bool {
+    pub(crate) fn was_open(&self, sources: &SettingSources) -> bool {
         self.ports(sources).is_some()
             && self
                 .directory()
@@ -191,8 +191,8 @@ impl SiteArgs {
     }
 
     /// Distributes the settings to the roles.
-    pub(crate) fn plan(&self, settings: &Settings) -> anyhow::Result<Plan> {
-        let mut plan = Plan::new(&settings.sources, self.launcher());
+    pub(crate) fn plan(&self, settings: &ProcessSettings) -> anyhow::Result<SettingsPlan> {
+        let mut plan = SettingsPlan::new(&settings.sources, self.launcher());
         let home = self.home()?;
         let current_dir = std::env::current_dir().unwrap_or_default();
 
@@ -214,7 +214,7 @@ impl SiteArgs {
 }
 
 /// Returns whether a home's chain was last started with this settings file.
-pub(crate) fn remembers(home: &Home, file: &Path) -> bool {
+pub(crate) fn remembers(home: &ChainHome, file: &Path) -> bool {
     let origin = fs::read(home.join(REMEMBERED[0]))
         .and_then(|origin| fs::canonicalize(OsStr::from_bytes(&origin)));
     origin.is_ok_and(|origin| fs::canonicalize(file).is_ok_and(|file| file == origin))

@@ -18,15 +18,15 @@ use std::{
 
 use anyhow::{bail, ensure};
 use axolotl_client::{
-    options::{DEFAULT_RPC_URL, LocalArgs, asked_at},
-    output::{self, Usage},
+    options::{DEFAULT_RPC_URL, LocalArgs, connect_address},
+    output::{self, UsageError},
     registry::DEFAULT_REGISTRY_URL,
 };
 use axolotl_registry::{replica::witness, store};
 use axolotl_service::control_socket;
-use axolotl_settings::{Role, Source, Sources, Value};
+use axolotl_settings::{Role, SettingSource, SettingSources, SettingValue};
 
-use super::{NAMED_TWICE, Purpose, Target, is_in_file};
+use super::{ChainSearchPurpose, LocatedChain, NAMED_TWICE, is_in_file};
 use crate::local::{LocalChain, SERVICE_DIRECTORY};
 
 /// How long to wait for a connection when probing a port of this machine.
@@ -36,18 +36,18 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) const PLAYBOOK_SITE: &str = "/etc/axolotl/site";
 
 /// One search for a chain.
-pub(super) struct Search<'a> {
-    pub(super) sources: &'a Sources,
-    pub(super) local: &'a LocalArgs,
-    pub(super) purpose: Purpose,
+pub(super) struct ChainSearch<'a> {
+    pub(super) setting_sources: &'a SettingSources,
+    pub(super) local_args: &'a LocalArgs,
+    pub(super) purpose: ChainSearchPurpose,
 }
 
 /// The result of one step of the search: the chain, or `None` to continue with the next step.
-type StepResult = anyhow::Result<Option<Target>>;
+type StepResult = anyhow::Result<Option<LocatedChain>>;
 
-impl Search<'_> {
+impl ChainSearch<'_> {
     /// Tries the steps in the order that the module's documentation gives.
-    pub(super) fn run(&self) -> anyhow::Result<Target> {
+    pub(super) fn run(&self) -> anyhow::Result<LocatedChain> {
         for step in [
             Self::by_flags,
             Self::by_urls,
@@ -68,9 +68,11 @@ impl Search<'_> {
     }
 
     /// Returns the only chain that runs on this machine, or the command's default if none runs.
-    fn by_only_running_chain(&self) -> anyhow::Result<Target> {
+    fn by_only_running_chain(&self) -> anyhow::Result<LocatedChain> {
         let mut chains = running_chains(true);
-        chains.retain(|chain| self.purpose != Purpose::Rpc || chain.gateway.is_some());
+        chains.retain(|chain| {
+            self.purpose != ChainSearchPurpose::Rpc || chain.gateway_address.is_some()
+        });
 
         match at_most_one(chains)? {
             Some(chain) => {
@@ -78,12 +80,12 @@ impl Search<'_> {
                     .chain_file()
                     .filter(|file| chain.is_of_other_file(file))
                 {
-                    bail!(Usage(format!(
+                    bail!(UsageError(format!(
                         "no running chain was started with {}; for the one that runs, add {chain}",
                         file.display()
                     )));
                 }
-                if self.purpose != Purpose::Operate {
+                if self.purpose != ChainSearchPurpose::Operate {
                     output::note(&format!("Using the only chain on this machine: {chain}"));
                 }
                 Ok(chain.into())
@@ -104,7 +106,7 @@ impl Search<'_> {
     fn warn_on_playbook_machine(&self) {
         // Warn only once, because a command may search for both registry and gateway.
         static WARNED: Once = Once::new();
-        if self.sources.config.is_none() && Path::new(PLAYBOOK_SITE).is_dir() {
+        if self.setting_sources.config_file.is_none() && Path::new(PLAYBOOK_SITE).is_dir() {
             WARNED.call_once(|| {
                 output::note(&format!(
                     "warning: this machine's chain needs its CA and tokens; run commands as root with --config {PLAYBOOK_SITE}/axolotl.toml"
@@ -115,63 +117,66 @@ impl Search<'_> {
 
     /// Returns a setting, unless it is empty or comes from the settings file that a home remembers.
     /// That file describes a chain that is already chosen, so it must not steer the search.
-    fn get(&self, name: &str) -> Option<Value> {
-        self.sources.get(Role::Client, name).filter(|value| {
-            let is_remembered = self.sources.is_remembered && is_in_file(value);
-            !value.text.is_empty() && !is_remembered
-        })
+    fn get(&self, name: &str) -> Option<SettingValue> {
+        self.setting_sources
+            .get(Role::Client, name)
+            .filter(|value| {
+                let is_remembered = self.setting_sources.is_config_remembered && is_in_file(value);
+                !value.text.is_empty() && !is_remembered
+            })
     }
 
     /// Returns the URL that the command calls, and that of the other service.
-    fn urls(&self) -> [Option<Value>; 2] {
+    fn urls(&self) -> [Option<SettingValue>; 2] {
         // Prefer a URL that was given as a flag: `false` sorts first.
         let registry = ["AXOLOTL_REGISTRY", "REGISTRY_URL"]
             .into_iter()
             .filter_map(|name| self.get(name))
-            .min_by_key(|url| url.source != Source::Flag);
+            .min_by_key(|url| url.source != SettingSource::Flag);
         self.purpose.order(registry, self.get("AXOLOTL_RPC"))
     }
 
     fn home(&self) -> anyhow::Result<LocalChain> {
-        LocalChain::in_home(self.local.home.as_deref(), self.sources)
+        LocalChain::in_home(self.local_args.home.as_deref(), self.setting_sources)
     }
 
     /// Returns the chain in `DATA_DIR`, unless that directory belongs to a node.
-    fn data_dir(&self) -> Option<Target> {
+    fn data_dir(&self) -> Option<LocatedChain> {
         let directory = self
             .get("DATA_DIR")
-            .filter(|value| self.purpose == Purpose::Operate || is_in_file(value))?;
+            .filter(|value| self.purpose == ChainSearchPurpose::Operate || is_in_file(value))?;
         let directory = Path::new(&directory.text);
         let is_registry = store::directory(directory).is_dir() || witness::path(directory).exists();
-        (is_registry && self.purpose != Purpose::Rpc)
+        (is_registry && self.purpose != ChainSearchPurpose::Rpc)
             .then(|| LocalChain::in_data_dir(directory).into())
     }
 
     fn by_flags(&self) -> StepResult {
         let [url, _] = self.urls();
-        let is_flag = |value: &Value| value.source == Source::Flag;
+        let is_flag = |value: &SettingValue| value.source == SettingSource::Flag;
         let url = url.filter(is_flag);
         let has_home = self.get("AXOLOTL_HOME").as_ref().is_some_and(is_flag);
 
-        let is_named_twice = url.is_some() && (has_home || self.local.docker);
+        let is_named_twice = url.is_some() && (has_home || self.local_args.docker);
         ensure!(
-            !is_named_twice || self.purpose == Purpose::Backup,
-            Usage(NAMED_TWICE.to_owned())
+            !is_named_twice || self.purpose == ChainSearchPurpose::Backup,
+            UsageError(NAMED_TWICE.to_owned())
         );
 
         Ok(match url {
-            _ if self.local.docker => Some(self.containers()?),
-            Some(url) => Some(Target::Url { url: url.text }),
+            _ if self.local_args.docker => Some(self.containers()?),
+            Some(url) => Some(LocatedChain::Url { url: url.text }),
             None if has_home => Some(self.home()?.into()),
             None => None,
         })
     }
 
     /// Finds the chain among those that consist of Docker containers.
-    fn containers(&self) -> anyhow::Result<Target> {
-        let network = LocalChain::network_of(self.local.home.as_deref(), self.sources)?;
+    fn containers(&self) -> anyhow::Result<LocatedChain> {
+        let network =
+            LocalChain::network_of(self.local_args.home.as_deref(), self.setting_sources)?;
         let mut chains = LocalChain::containers(network.as_deref())?;
-        if self.purpose == Purpose::Backup && network.is_none() {
+        if self.purpose == ChainSearchPurpose::Backup && network.is_none() {
             // A scheduled backup must not switch to another chain while its own chain is down.
             chains.retain(LocalChain::is_default_network);
         } else if chains.iter().any(LocalChain::is_running) {
@@ -189,9 +194,9 @@ impl Search<'_> {
     fn by_urls(&self) -> StepResult {
         // On the machine of a registry replica, prefer its data directory. REGISTRY_URL is meant
         // for the nodes there, and the replica's control socket needs no token.
-        if self.purpose == Purpose::Operate
+        if self.purpose == ChainSearchPurpose::Operate
             && self.get("AXOLOTL_REGISTRY").is_none()
-            && (self.sources.config.is_none()
+            && (self.setting_sources.config_file.is_none()
                 || self.get("DATA_DIR").as_ref().is_some_and(is_in_file))
             && let Some(target) = self.data_dir()
         {
@@ -199,7 +204,7 @@ impl Search<'_> {
         }
 
         match self.urls() {
-            [Some(url), _] => Ok(Some(Target::Url { url: url.text })),
+            [Some(url), _] => Ok(Some(LocatedChain::Url { url: url.text })),
             // Only a client's file must have both URLs. The file of a node or gateway also names a
             // registry, but its JSON-RPC is on this machine.
             [None, Some(other)] if is_in_file(&other) && self.has_only_client_settings() => {
@@ -207,7 +212,7 @@ impl Search<'_> {
                     return self.by_ports([None, None]);
                 }
                 let [missing, _] = self.purpose.order("axolotl_registry", "axolotl_rpc");
-                bail!(Usage(format!(
+                bail!(UsageError(format!(
                     "{} names a chain by URL, but lacks {missing}; add it, or name the chain with a flag",
                     other.source
                 )))
@@ -230,17 +235,21 @@ impl Search<'_> {
 
     /// Returns, for each key in the settings file, the roles that read the key.
     fn roles_in_file(&self) -> impl Iterator<Item = Vec<Role>> {
-        let entries = self.sources.config.iter().flat_map(|file| &file.entries);
-        entries.map(|entry| self.sources.catalogue.roles(&entry.name))
+        let entries = self
+            .setting_sources
+            .config_file
+            .iter()
+            .flat_map(|file| &file.entries);
+        entries.map(|entry| self.setting_sources.catalogue.roles(&entry.variable_name))
     }
 
     /// Returns the settings file that was named, if it configures a chain and not just a client.
     fn chain_file(&self) -> Option<&Path> {
         let file = self
-            .sources
-            .config
+            .setting_sources
+            .config_file
             .as_ref()
-            .filter(|_| !self.sources.is_remembered)?;
+            .filter(|_| !self.setting_sources.is_config_remembered)?;
         self.roles_in_file()
             .any(|roles| !roles.contains(&Role::Client))
             .then_some(&file.path)
@@ -261,24 +270,24 @@ impl Search<'_> {
 
     fn by_file(&self) -> StepResult {
         let Some(file) = self
-            .sources
-            .config
+            .setting_sources
+            .config_file
             .as_ref()
-            .filter(|_| !self.sources.is_remembered)
+            .filter(|_| !self.setting_sources.is_config_remembered)
         else {
             return Ok(None);
         };
         let in_file = |name| self.get(name).filter(is_in_file);
 
         if in_file("AXOLOTL_HOME").is_some()
-            || (self.local.home.is_some() && self.home()?.remembers(&file.path))
+            || (self.local_args.home.is_some() && self.home()?.remembers(&file.path))
         {
             return Ok(Some(self.home()?.into()));
         }
 
         let mut started_with_file = running_chains(false);
         started_with_file.retain(|chain| chain.remembers(&file.path));
-        if started_with_file.len() == 1 && self.local.home.is_none() {
+        if started_with_file.len() == 1 && self.local_args.home.is_none() {
             return Ok(started_with_file.pop().map(Into::into));
         }
 
@@ -288,20 +297,23 @@ impl Search<'_> {
 
         // Nodes read PORT too, so it is the registry's port only if the file configures a registry.
         let configures_registry = self.roles_in_file().any(|roles| roles == [Role::Registry])
-            || self.sources.in_table(Role::Registry, "PORT").is_some();
+            || self
+                .setting_sources
+                .in_table(Role::Registry, "PORT")
+                .is_some();
         let registry =
             in_file("REGISTRY_PORT").or_else(|| in_file("PORT").filter(|_| configures_registry));
         let gateway = in_file("GATEWAY_PORT").or_else(|| {
-            self.sources
+            self.setting_sources
                 .get(Role::Node, "RPC_PORT")
-                .filter(|port| is_in_file(port) && self.purpose == Purpose::Rpc)
+                .filter(|port| is_in_file(port) && self.purpose == ChainSearchPurpose::Rpc)
         });
 
-        let parse = |port: Value| {
+        let parse = |port: SettingValue| {
             port.text
                 .trim()
                 .parse()
-                .map_err(|_| Usage(format!("{}: {:?} is not a port", port.source, port.text)))
+                .map_err(|_| UsageError(format!("{}: {:?} is not a port", port.source, port.text)))
         };
         match self.purpose.order(
             registry.map(parse).transpose()?,
@@ -313,13 +325,13 @@ impl Search<'_> {
     }
 
     fn by_variables(&self) -> StepResult {
-        if self.purpose == Purpose::Operate
+        if self.purpose == ChainSearchPurpose::Operate
             && let Some(target) = self.data_dir()
         {
             return Ok(Some(target));
         }
 
-        if self.local.home.is_some() {
+        if self.local_args.home.is_some() {
             let chain = self.home()?;
             // A stopped chain does not claim the default port. For compatibility with earlier
             // releases, another user's chain or a forwarded one may answer there.
@@ -330,7 +342,7 @@ impl Search<'_> {
             }
         }
 
-        if self.purpose == Purpose::Operate && self.get("DOCKER_NETWORK").is_some() {
+        if self.purpose == ChainSearchPurpose::Operate && self.get("DOCKER_NETWORK").is_some() {
             return self.containers().map(Some);
         }
 
@@ -341,7 +353,7 @@ impl Search<'_> {
             .purpose
             .order(port("REGISTRY_PORT"), port("GATEWAY_PORT"))
         {
-            [Some(port), _] if self.purpose == Purpose::Operate => {
+            [Some(port), _] if self.purpose == ChainSearchPurpose::Operate => {
                 self.by_ports([Some(port), None])
             }
             // Other programs use these variables too, so the port counts only if a chain has it.
@@ -366,7 +378,7 @@ impl Search<'_> {
         if let (Some(wanted), Some(found)) = (other_port, self.purpose.ports(&chain)[1]) {
             // A chain may have further gateways, which belong to no home.
             let is_further_gateway =
-                || self.purpose != Purpose::Rpc && self.is_open_without_chain(wanted);
+                || self.purpose != ChainSearchPurpose::Rpc && self.is_open_without_chain(wanted);
             ensure!(
                 wanted == found || is_further_gateway(),
                 "the settings name a chain with port {wanted}, which is not running; port {port} belongs to another ({chain})"
@@ -382,7 +394,9 @@ impl Search<'_> {
             .filter(|chain| self.purpose.ports(chain)[0] == Some(port))
             // Chains on different addresses may share a port.
             .find(|chain| {
-                let [called_address, _] = self.purpose.order(chain.registry, chain.gateway);
+                let [called_address, _] = self
+                    .purpose
+                    .order(chain.registry_address, chain.gateway_address);
                 called_address.is_some_and(|address| address.ip() == self.host())
             })
     }
@@ -393,15 +407,15 @@ impl Search<'_> {
             .get("BIND_ADDR")
             .filter(is_in_file)
             .and_then(|address| address.text.parse().ok());
-        named.map_or(Ipv4Addr::LOCALHOST.into(), asked_at)
+        named.map_or(Ipv4Addr::LOCALHOST.into(), connect_address)
     }
 
     fn is_port_open(&self, port: u16) -> bool {
         TcpStream::connect_timeout(&(self.host(), port).into(), CONNECT_TIMEOUT).is_ok()
     }
 
-    fn target_at_port(&self, port: u16) -> Target {
-        Target::Url {
+    fn target_at_port(&self, port: u16) -> LocatedChain {
+        LocatedChain::Url {
             url: format!("http://{}", SocketAddr::new(self.host(), port)),
         }
     }
@@ -422,13 +436,13 @@ impl Search<'_> {
         let port = self.purpose.default_port();
         Ok(match self.purpose {
             // The default DATA_DIR of `registry serve`.
-            Purpose::Operate => Some(Path::new("registry-data"))
+            ChainSearchPurpose::Operate => Some(Path::new("registry-data"))
                 .filter(|directory| control_socket::find(directory).is_ok())
                 .map(|directory| LocalChain::in_data_dir(directory).into()),
-            Purpose::Backup => Some(self.home()?)
-                .filter(|chain| chain.registry.is_some())
+            ChainSearchPurpose::Backup => Some(self.home()?)
+                .filter(|chain| chain.registry_address.is_some())
                 .map(Into::into),
-            Purpose::Rpc | Purpose::Read => {
+            ChainSearchPurpose::Rpc | ChainSearchPurpose::Read => {
                 self.chain_at_port(port, false).map(Into::into).or_else(|| {
                     self.is_default_port_claimed(port)
                         .then(|| self.target_at_port(port))
@@ -443,7 +457,8 @@ impl Search<'_> {
         let is_stopped_at_port =
             |chain: LocalChain| !chain.is_running() && self.purpose.ports(&chain)[0] == Some(port);
         let has_standalone_node = || {
-            self.purpose == Purpose::Read && self.is_open_without_chain(Purpose::Rpc.default_port())
+            self.purpose == ChainSearchPurpose::Read
+                && self.is_open_without_chain(ChainSearchPurpose::Rpc.default_port())
         };
         let has_url_of_other_service = self.urls()[1].is_some();
 
@@ -451,7 +466,7 @@ impl Search<'_> {
             || self.is_port_open(port)
             || has_standalone_node()
             || Path::new(SERVICE_DIRECTORY).exists()
-            || self.local.home.is_some()
+            || self.local_args.home.is_some()
             || self.home().is_ok_and(is_stopped_at_port)
     }
 }
@@ -469,9 +484,9 @@ fn running_chains(with_containers: bool) -> Vec<LocalChain> {
         // Probe the ports, because a Docker engine on another machine publishes them there.
         let is_on_this_machine = |chain: &LocalChain| {
             chain
-                .registry
+                .registry_address
                 .iter()
-                .chain(&chain.gateway)
+                .chain(&chain.gateway_address)
                 .any(|address| TcpStream::connect_timeout(address, CONNECT_TIMEOUT).is_ok())
         };
         chains.extend(
@@ -485,13 +500,13 @@ fn running_chains(with_containers: bool) -> Vec<LocalChain> {
 }
 
 /// Returns the only chain, or `None` if there is none. Fails if there are several.
-fn at_most_one(mut chains: Vec<LocalChain>) -> Result<Option<LocalChain>, Usage> {
+fn at_most_one(mut chains: Vec<LocalChain>) -> Result<Option<LocalChain>, UsageError> {
     if chains.len() < 2 {
         return Ok(chains.pop());
     }
 
     let choices: Vec<String> = chains.iter().map(ToString::to_string).collect();
-    Err(Usage(format!(
+    Err(UsageError(format!(
         "several chains run on this machine; name one:\n  {}",
         choices.join("\n  ")
     )))

@@ -16,13 +16,15 @@ use axolotl_common::{
         MaintenanceStatus, Notice,
     },
 };
-use axolotl_settings::Sources;
+use axolotl_settings::SettingSources;
 use clap::{Args, Subcommand};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::{Operation, PROGRESS_INTERVAL, Progress, Stage, VerbArgs, print_result};
-use crate::locate::{Purpose, Target};
+use super::{
+    ChainOperation, ChangeProgress, ChangeStage, PROGRESS_INTERVAL, VerbArgs, print_result,
+};
+use crate::locate::{ChainSearchPurpose, LocatedChain};
 
 /// Commands about the maintenance of a zone.
 #[derive(Clone, Debug, Subcommand)]
@@ -53,7 +55,7 @@ pub struct ZoneArgs {
 }
 
 fn seconds(text: &str) -> Result<u64, &'static str> {
-    Some(options::time(text)?.as_secs())
+    Some(options::parse_duration(text)?.as_secs())
         .filter(|seconds| (1..=MAX_MAINTENANCE_S).contains(seconds))
         .ok_or("expected a time from 1 second to 7 days")
 }
@@ -62,11 +64,14 @@ fn seconds(text: &str) -> Result<u64, &'static str> {
 ///
 /// # Errors
 /// When the registry refuses, or the result is not in force in time.
-pub async fn run(command: MaintenanceCommand, sources: &Sources) -> anyhow::Result<ExitCode> {
+pub async fn run(
+    command: MaintenanceCommand,
+    sources: &SettingSources,
+) -> anyhow::Result<ExitCode> {
     let args = command.args();
     let started_at = Instant::now();
     let view = &args.operator.view;
-    let target = view.chain.find(sources, Purpose::Operate)?;
+    let target = view.chain.find(sources, ChainSearchPurpose::Operate)?;
 
     let (registry, decision) = match command.submit(&target, args.operator.timeout).await {
         Ok(decided) => decided,
@@ -75,7 +80,11 @@ pub async fn run(command: MaintenanceCommand, sources: &Sources) -> anyhow::Resu
                 let refusal = error.downcast_ref::<RegistryRefusal>().and_then(|refusal| {
                     Some(Notice::new(refusal.reason.as_deref()?, &refusal.detail))
                 });
-                print_result(Stage::Failed, &format!("{error:#}"), refusal.as_slice())?;
+                print_result(
+                    ChangeStage::Failed,
+                    &format!("{error:#}"),
+                    refusal.as_slice(),
+                )?;
             }
             return Err(error);
         }
@@ -90,9 +99,9 @@ pub async fn run(command: MaintenanceCommand, sources: &Sources) -> anyhow::Resu
         timeout: args.operator.timeout.saturating_sub(started_at.elapsed()),
         ..args.operator.clone()
     };
-    let operation = Operation {
+    let operation = ChainOperation {
         args: &wait_args,
-        target,
+        chain: target,
         registry,
     };
     let progress = match command {
@@ -116,7 +125,7 @@ impl MaintenanceCommand {
     /// Sends the request until the registry has decided, or the time is up.
     async fn submit(
         &self,
-        target: &Target,
+        target: &LocatedChain,
         timeout: Duration,
     ) -> anyhow::Result<(RegistryClient, Notice)> {
         let zone = self.args().zone.clone();
@@ -139,7 +148,7 @@ impl MaintenanceCommand {
             let error = match self.args().operator.view.chain.operator(target) {
                 Ok(registry) => {
                     let sent =
-                        async { registry.whole(registry.post(path, &body).await?).await }.await;
+                        async { registry.read_body(registry.post(path, &body).await?).await }.await;
                     match sent {
                         Ok(answer) => return Ok((registry, answer.json()?)),
                         Err(error) if error.downcast_ref().is_some_and(is_final) => {
@@ -173,13 +182,13 @@ fn is_final(refusal: &RegistryRefusal) -> bool {
 
 /// Returns whether a local registry's control socket may still appear. The data directory must
 /// exist, so that the command does not wait on a mistyped path.
-fn may_start(target: &Target) -> bool {
-    matches!(target, Target::Local(chain) if chain.data_dir().is_some_and(Path::is_dir))
+fn may_start(target: &LocatedChain) -> bool {
+    matches!(target, LocatedChain::Local(chain) if chain.data_dir().is_some_and(Path::is_dir))
 }
 
-fn progress_of_begin(zone: &Zone, maintenance: Option<&MaintenanceStatus>) -> Progress {
+fn progress_of_begin(zone: &Zone, maintenance: Option<&MaintenanceStatus>) -> ChangeProgress {
     let reservation_lost = |how| {
-        Progress::failed(format!(
+        ChangeProgress::failed(format!(
             "the maintenance of zone {zone} {how}; do not switch the zone off"
         ))
     };
@@ -189,7 +198,7 @@ fn progress_of_begin(zone: &Zone, maintenance: Option<&MaintenanceStatus>) -> Pr
 
     match own.phase {
         MaintenancePhase::Preparing => waiting(own, "cannot be switched off yet"),
-        MaintenancePhase::Ready => Progress::done(format!(
+        MaintenancePhase::Ready => ChangeProgress::done(format!(
             "zone {zone} can be switched off until {}; afterwards run `axolotl maintenance end {zone}`",
             own.expires_at
         )),
@@ -198,10 +207,10 @@ fn progress_of_begin(zone: &Zone, maintenance: Option<&MaintenanceStatus>) -> Pr
     }
 }
 
-fn progress_of_end(zone: &Zone, maintenance: Option<&MaintenanceStatus>) -> Progress {
+fn progress_of_end(zone: &Zone, maintenance: Option<&MaintenanceStatus>) -> ChangeProgress {
     match maintenance {
-        None => Progress::done("no zone is under maintenance".to_owned()),
-        Some(other) if other.zone != *zone => Progress::done(format!(
+        None => ChangeProgress::done("no zone is under maintenance".to_owned()),
+        Some(other) if other.zone != *zone => ChangeProgress::done(format!(
             "zone {zone} is not under maintenance, but zone {} is",
             other.zone
         )),
@@ -210,15 +219,15 @@ fn progress_of_end(zone: &Zone, maintenance: Option<&MaintenanceStatus>) -> Prog
                 waiting(own, "is still under maintenance")
             }
             MaintenancePhase::Preparing | MaintenancePhase::Ready => {
-                Progress::failed(format!("zone {zone} was reserved again meanwhile"))
+                ChangeProgress::failed(format!("zone {zone} was reserved again meanwhile"))
             }
         },
     }
 }
 
-fn waiting(maintenance: &MaintenanceStatus, state: &str) -> Progress {
+fn waiting(maintenance: &MaintenanceStatus, state: &str) -> ChangeProgress {
     let zone = &maintenance.zone;
-    Progress::pending(match &maintenance.waits_for {
+    ChangeProgress::pending(match &maintenance.waits_for {
         Some(why) => format!("zone {zone} {state}: {why}"),
         None => format!("zone {zone} {state}"),
     })

@@ -8,11 +8,11 @@ use axolotl_common::{
     NodeId,
     registry_api::{NodeState, Notice, Role, StatusResponse},
 };
-use axolotl_settings::Sources;
+use axolotl_settings::SettingSources;
 use clap::{Args, Subcommand};
 use reqwest::Method;
 
-use super::{Operation, Progress, VerbArgs, messages};
+use super::{ChainOperation, ChangeProgress, VerbArgs, messages};
 
 /// Commands about nodes.
 #[derive(Clone, Debug, Subcommand)]
@@ -86,9 +86,9 @@ impl<A: Args> NodesCommand<A> {
 }
 
 impl NodesCommand<VerbArgs> {
-    pub(crate) async fn run(&self, sources: &Sources) -> anyhow::Result<ExitCode> {
+    pub(crate) async fn run(&self, sources: &SettingSources) -> anyhow::Result<ExitCode> {
         let Labels { labels, operator } = self.parts().0;
-        let operation = Operation::new(operator, sources)?;
+        let operation = ChainOperation::new(operator, sources)?;
         let names = labels
             .iter()
             .map(NodeId::as_str)
@@ -110,11 +110,11 @@ impl NodesCommand<VerbArgs> {
             for label in labels {
                 let (goal_state, is_reached) = self.goal(status, label);
                 if !is_reached {
-                    return Progress::pending(format!("{label} is not {goal_state} yet"));
+                    return ChangeProgress::pending(format!("{label} is not {goal_state} yet"));
                 }
                 reached_state = goal_state;
             }
-            Progress::done(format!("{reached_state} {names}"))
+            ChangeProgress::done(format!("{reached_state} {names}"))
         };
         operation.finish(&decisions, progress).await
     }

@@ -16,12 +16,12 @@ use axolotl_common::{
     },
 };
 use axolotl_service::user_file::value;
-use axolotl_settings::Sources;
+use axolotl_settings::SettingSources;
 use clap::{Args, Subcommand};
 use reqwest::Method;
 use serde_json::json;
 
-use super::{Operation, Progress, VerbArgs, ViewArgs, proposals};
+use super::{ChainOperation, ChangeProgress, VerbArgs, ViewArgs, proposals};
 
 /// Arguments of `axolotl params`.
 #[derive(Args, Clone, Debug)]
@@ -101,7 +101,7 @@ pub(crate) async fn send(
 ///
 /// # Errors
 /// When a value is invalid, the registry refuses, or the change is not in force in time.
-pub async fn run(args: ParamsArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
+pub async fn run(args: ParamsArgs, sources: &SettingSources) -> anyhow::Result<ExitCode> {
     let (flags, request) = match args.command.unwrap_or(ParamsCommand::Show(args.view)) {
         ParamsCommand::Show(view) => {
             output::print(&show(&view.status(sources).await?, view.output.json)?)?;
@@ -114,7 +114,7 @@ pub async fn run(args: ParamsArgs, sources: &Sources) -> anyhow::Result<ExitCode
         } => (args, Some(request(&values, height)?)),
         ParamsCommand::Cancel(args) => (args, None),
     };
-    let operation = Operation::new(&flags, sources)?;
+    let operation = ChainOperation::new(&flags, sources)?;
 
     // Confirm the changes that could lock accounts out of the chain.
     if let Some(roles) = request
@@ -153,7 +153,11 @@ pub async fn run(args: ParamsArgs, sources: &Sources) -> anyhow::Result<ExitCode
 }
 
 /// Returns the progress of the record of `epoch`, which holds `request`, or else a cancellation.
-fn progress(status: &StatusResponse, epoch: Epoch, request: Option<&ParamsRequest>) -> Progress {
+fn progress(
+    status: &StatusResponse,
+    epoch: Epoch,
+    request: Option<&ParamsRequest>,
+) -> ChangeProgress {
     let own_proposal = status
         .governance_proposals
         .iter()
@@ -163,7 +167,7 @@ fn progress(status: &StatusResponse, epoch: Epoch, request: Option<&ParamsReques
             || (proposal.state == GovernanceProposalState::Void && proposal.waits_for.is_some())
     });
     if let Some(proposal) = failed_proposal {
-        return Progress::failed(format!("proposal {proposal}"));
+        return ChangeProgress::failed(format!("proposal {proposal}"));
     }
 
     // Accept a later epoch too: if a block carries another record in this one's place, the registry
@@ -173,10 +177,10 @@ fn progress(status: &StatusResponse, epoch: Epoch, request: Option<&ParamsReques
         .as_ref()
         .filter(|params| params.last_change_epoch >= Some(epoch))
     else {
-        return Progress::pending(describe_pending_record(status));
+        return ChangeProgress::pending(describe_pending_record(status));
     };
     let Some(request) = request else {
-        return Progress::done("a block has carried the cancellation".to_owned());
+        return ChangeProgress::done("a block has carried the cancellation".to_owned());
     };
 
     // The parameters do not show who the administrators are, so they cannot confirm such a change.
@@ -190,7 +194,7 @@ fn progress(status: &StatusResponse, epoch: Epoch, request: Option<&ParamsReques
         && latest_proposal
             .is_some_and(|proposal| proposal.state != GovernanceProposalState::InForce)
     {
-        return Progress::failed(
+        return ChangeProgress::failed(
             "the change was cancelled or replaced; see `axolotl status`".to_owned(),
         );
     }
@@ -203,15 +207,15 @@ fn progress(status: &StatusResponse, epoch: Epoch, request: Option<&ParamsReques
                 next.activation_height, status.height
             );
             if request.activation_height.is_some() {
-                Progress::done(line)
+                ChangeProgress::done(line)
             } else {
-                Progress::pending(line)
+                ChangeProgress::pending(line)
             }
         }
         _ if params.in_force.updated(&request.new_values) == params.in_force => {
-            Progress::done(format!("in force: {}", request.new_values))
+            ChangeProgress::done(format!("in force: {}", request.new_values))
         }
-        _ => Progress::failed(
+        _ => ChangeProgress::failed(
             "the change was cancelled or replaced; see `axolotl params`".to_owned(),
         ),
     }
@@ -247,7 +251,7 @@ fn describe_pending_record(status: &StatusResponse) -> String {
 }
 
 /// Returns the parameters in a status.
-pub(crate) fn of(status: &StatusResponse) -> anyhow::Result<&ParamsStatus> {
+pub(crate) fn params_of(status: &StatusResponse) -> anyhow::Result<&ParamsStatus> {
     status.params.as_deref().context(
         "the genesis is not formed yet, or the registry runs a release without parameter changes",
     )
@@ -255,7 +259,7 @@ pub(crate) fn of(status: &StatusResponse) -> anyhow::Result<&ParamsStatus> {
 
 /// Describes the parameters.
 pub(crate) fn show(status: &StatusResponse, is_json: bool) -> anyhow::Result<String> {
-    let params = of(status)?;
+    let params = params_of(status)?;
     if is_json {
         return Ok(serde_json::to_string_pretty(params)? + "\n");
     }
@@ -264,11 +268,14 @@ pub(crate) fn show(status: &StatusResponse, is_json: bool) -> anyhow::Result<Str
     for (param, value) in params.in_force.entries() {
         writeln!(text, "{:23}{value}", param.to_string())?;
     }
-    Ok(text + &outlook(params, status.height)?)
+    Ok(text + &describe_pending_changes(params, status.height)?)
 }
 
 /// Describes the changes that are under way, and the warnings.
-pub(crate) fn outlook(params: &ParamsStatus, head: Height) -> anyhow::Result<String> {
+pub(crate) fn describe_pending_changes(
+    params: &ParamsStatus,
+    head: Height,
+) -> anyhow::Result<String> {
     let mut text = String::new();
     if let Some(next) = &params.scheduled_params {
         let values = next.params.changes_from(&params.in_force);

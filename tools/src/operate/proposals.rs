@@ -10,7 +10,7 @@ use axolotl_common::{
 };
 use tokio::time::{Instant, sleep};
 
-use super::{POLL_INTERVAL, Progress, Stage};
+use super::{ChangeProgress, ChangeStage, POLL_INTERVAL};
 
 /// How long to wait for a block to carry a withdrawal that needs no change delay.
 const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -26,7 +26,7 @@ pub(super) fn epoch_of(decision: &Notice) -> anyhow::Result<Epoch> {
 
 /// Returns the progress of the record of `epoch`, if that record is a withdrawal. The status does
 /// not list withdrawals, so the progress is read from the proposal that precedes the record.
-pub(super) fn withdrawal(status: &StatusResponse, epoch: Epoch) -> Option<Progress> {
+pub(super) fn withdrawal(status: &StatusResponse, epoch: Epoch) -> Option<ChangeProgress> {
     let withdrawn = status
         .governance_proposals
         .iter()
@@ -43,11 +43,13 @@ pub(super) fn withdrawal(status: &StatusResponse, epoch: Epoch) -> Option<Progre
 
     let line = format!("proposal {proposal}");
     Some(match proposal.state {
-        GovernanceProposalState::Withdrawn | GovernanceProposalState::Void => Progress::done(line),
-        GovernanceProposalState::InForce => {
-            Progress::failed(format!("the withdrawal came too late: {line}"))
+        GovernanceProposalState::Withdrawn | GovernanceProposalState::Void => {
+            ChangeProgress::done(line)
         }
-        _ => Progress::pending(line),
+        GovernanceProposalState::InForce => {
+            ChangeProgress::failed(format!("the withdrawal came too late: {line}"))
+        }
+        _ => ChangeProgress::pending(line),
     })
 }
 
@@ -99,12 +101,12 @@ pub(crate) async fn report(
             .any(|pending| pending.delay_without_approval_s > 0);
 
         match withdrawal(&status, epoch) {
-            Some(Progress {
-                stage: Stage::Failed,
-                detail,
+            Some(ChangeProgress {
+                stage: ChangeStage::Failed,
+                explanation: detail,
             }) => bail!(detail),
-            Some(Progress {
-                stage: Stage::Pending,
+            Some(ChangeProgress {
+                stage: ChangeStage::Pending,
                 ..
             }) if !is_delayed && Instant::now() < deadline => sleep(POLL_INTERVAL).await,
             _ => break super::await_nodes(registry, status).await,

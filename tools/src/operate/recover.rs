@@ -7,12 +7,12 @@ use axolotl_common::{
     BlockRanges,
     registry_api::{HistoryLoss, OWNERS_MISSING, RecoverRequest, StatusResponse},
 };
-use axolotl_settings::Sources;
+use axolotl_settings::SettingSources;
 use clap::Args;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{Operation, Progress, VerbArgs, decide};
+use super::{ChainOperation, ChangeProgress, VerbArgs, post_command};
 use crate::approvals::read_approvals;
 
 /// Arguments of `axolotl recover`.
@@ -36,9 +36,9 @@ pub struct RecoverArgs {
 /// # Errors
 /// When no recovery waits for this decision, the operator does not confirm, or the registry
 /// refuses.
-pub async fn run(args: RecoverArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
+pub async fn run(args: RecoverArgs, sources: &SettingSources) -> anyhow::Result<ExitCode> {
     let approvals = read_approvals(args.approvals.as_deref())?;
-    let operation = Operation::new(&args.operator, sources)?;
+    let operation = ChainOperation::new(&args.operator, sources)?;
     let status = operation.registry.status().await?;
     if args.accept_lost_history {
         return accept_lost_history(&operation, &status).await;
@@ -68,22 +68,22 @@ pub async fn run(args: RecoverArgs, sources: &Sources) -> anyhow::Result<ExitCod
         take_over: false,
         approvals,
     };
-    let decision = decide(&operation.registry, "/recover", Some(json!(request))).await?;
+    let decision = post_command(&operation.registry, "/recover", Some(json!(request))).await?;
 
     let progress = |status: &StatusResponse| match &status.recovery {
-        Some(recovery) => Progress::pending(recovery.summary.message.clone()),
-        None if status.consensus_possible => Progress::done(format!(
+        Some(recovery) => ChangeProgress::pending(recovery.summary.message.clone()),
+        None if status.consensus_possible => ChangeProgress::done(format!(
             "the chain has a quorum in epoch {}, at block {}",
             status.epoch, status.height
         )),
-        None => Progress::pending("waiting for a quorum".to_owned()),
+        None => ChangeProgress::pending("waiting for a quorum".to_owned()),
     };
     operation.finish(&[decision], progress).await
 }
 
 /// Accepts the loss of the blocks that the status names, and no others.
 async fn accept_lost_history(
-    operation: &Operation<'_>,
+    operation: &ChainOperation<'_>,
     status: &StatusResponse,
 ) -> anyhow::Result<ExitCode> {
     let warning = status
@@ -108,8 +108,9 @@ async fn accept_lost_history(
     let request = HistoryLoss {
         lost_blocks: blocks,
     };
-    let decision = decide(&operation.registry, "/history/loss", Some(json!(request))).await?;
-    let done =
-        |_: &StatusResponse| Progress::done("the missing blocks are no longer reported".to_owned());
+    let decision = post_command(&operation.registry, "/history/loss", Some(json!(request))).await?;
+    let done = |_: &StatusResponse| {
+        ChangeProgress::done("the missing blocks are no longer reported".to_owned())
+    };
     operation.finish(&[decision], done).await
 }

@@ -4,11 +4,11 @@ use std::process::ExitCode;
 
 use axolotl_client::registry::RegistryClient;
 use axolotl_common::registry_api::{Notice, Role, ScaleRequest, StatusResponse};
-use axolotl_settings::Sources;
+use axolotl_settings::SettingSources;
 use clap::Args;
 use serde_json::json;
 
-use super::{Operation, Progress, VerbArgs, decide};
+use super::{ChainOperation, ChangeProgress, VerbArgs, post_command};
 
 /// Arguments of `scale`.
 #[derive(Clone, Debug, Args)]
@@ -30,7 +30,7 @@ impl<A: Args> ScaleArgs<A> {
             target_nodes: self.validators,
             target_observers: self.observers,
         };
-        decide(registry, "/scale", Some(json!(request))).await
+        post_command(registry, "/scale", Some(json!(request))).await
     }
 }
 
@@ -38,8 +38,8 @@ impl<A: Args> ScaleArgs<A> {
 ///
 /// # Errors
 /// When the registry refuses, or the result is not in force in time.
-pub async fn run(args: ScaleArgs<VerbArgs>, sources: &Sources) -> anyhow::Result<ExitCode> {
-    let operation = Operation::new(&args.operator, sources)?;
+pub async fn run(args: ScaleArgs<VerbArgs>, sources: &SettingSources) -> anyhow::Result<ExitCode> {
+    let operation = ChainOperation::new(&args.operator, sources)?;
     let decision = args.send(&operation.registry).await?;
     let progress = |status: &StatusResponse| match args.validators {
         Some(wanted) => validator_progress(status, wanted),
@@ -48,9 +48,9 @@ pub async fn run(args: ScaleArgs<VerbArgs>, sources: &Sources) -> anyhow::Result
     operation.finish(&[decision], progress).await
 }
 
-fn validator_progress(status: &StatusResponse, wanted: usize) -> Progress {
+fn validator_progress(status: &StatusResponse, wanted: usize) -> ChangeProgress {
     if status.target_nodes != wanted {
-        return Progress::failed(format!(
+        return ChangeProgress::failed(format!(
             "the target was changed to {} meanwhile",
             status.target_nodes
         ));
@@ -64,17 +64,17 @@ fn validator_progress(status: &StatusResponse, wanted: usize) -> Progress {
     let voting = validators.filter(|node| node.voting).count();
 
     if seats == wanted && voting == wanted && status.consensus_possible {
-        return Progress::done(format!(
+        return ChangeProgress::done(format!(
             "the validator set has size {wanted}, and its quorum is {}",
             status.quorum
         ));
     }
-    Progress::pending(format!(
+    ChangeProgress::pending(format!(
         "validators: {seats}, voting: {voting}, target: {wanted}"
     ))
 }
 
-fn observer_progress(status: &StatusResponse, wanted: usize) -> Progress {
+fn observer_progress(status: &StatusResponse, wanted: usize) -> ChangeProgress {
     let observers = &status.observers;
     let line = format!(
         "healthy observers: {}, target: {}",
@@ -85,15 +85,15 @@ fn observer_progress(status: &StatusResponse, wanted: usize) -> Progress {
     });
 
     if observers.requested_by_operator != wanted {
-        Progress::failed(format!(
+        ChangeProgress::failed(format!(
             "the number was changed to {} meanwhile",
             observers.requested_by_operator
         ))
     } else if observers.healthy_count >= wanted
         && healthy_managed.count() <= observers.desired_count
     {
-        Progress::done(line)
+        ChangeProgress::done(line)
     } else {
-        Progress::pending(line)
+        ChangeProgress::pending(line)
     }
 }

@@ -7,12 +7,12 @@ use axolotl_client::{options, output, registry::RegistryClient};
 use axolotl_common::registry_api::{
     Notice, RuntimeInfo, StatusResponse, UpgradePhase, UpgradeRequest,
 };
-use axolotl_settings::Sources;
+use axolotl_settings::SettingSources;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use super::{Operation, Progress, VerbArgs, ViewArgs, decide};
-use crate::locate::Target;
+use super::{ChainOperation, ChangeProgress, VerbArgs, ViewArgs, post_command};
+use crate::locate::LocatedChain;
 
 /// Arguments of `axolotl upgrade`.
 #[derive(Args, Clone, Debug)]
@@ -49,7 +49,7 @@ pub struct StartArgs<A: Args> {
     #[arg(long)]
     allow_stop: bool,
     /// Time within which an upgraded node must vote; increase it if the release migrates a lot of data.
-    #[arg(long, default_value = "60s", value_parser = options::time, value_name = "TIME")]
+    #[arg(long, default_value = "60s", value_parser = options::parse_duration, value_name = "TIME")]
     node_timeout: Duration,
     #[command(flatten)]
     pub(crate) operator: A,
@@ -63,7 +63,7 @@ impl<A: Args> StartArgs<A> {
             allow_chain_halt: self.allow_stop,
             node_timeout_s: self.node_timeout.as_secs(),
         };
-        decide(registry, "/upgrade", Some(json!(request))).await
+        post_command(registry, "/upgrade", Some(json!(request))).await
     }
 }
 
@@ -80,7 +80,7 @@ pub(crate) fn show(status: &StatusResponse, is_json: bool) -> anyhow::Result<Str
 ///
 /// # Errors
 /// When the registry refuses, or the upgrade is rolled back, halts or does not end in time.
-pub async fn run(args: UpgradeArgs, sources: &Sources) -> anyhow::Result<ExitCode> {
+pub async fn run(args: UpgradeArgs, sources: &SettingSources) -> anyhow::Result<ExitCode> {
     let (flags, path, goal) = match args.command.unwrap_or(UpgradeCommand::Start(args.start)) {
         UpgradeCommand::Start(args) => return start(&args, sources).await,
         UpgradeCommand::Status(view) => {
@@ -92,15 +92,15 @@ pub async fn run(args: UpgradeArgs, sources: &Sources) -> anyhow::Result<ExitCod
         UpgradeCommand::Abort(flags) => (flags, "/upgrade/abort", UpgradePhase::RolledBack),
     };
 
-    let operation = Operation::new(&flags, sources)?;
-    let decision = decide(&operation.registry, path, None).await?;
+    let operation = ChainOperation::new(&flags, sources)?;
+    let decision = post_command(&operation.registry, path, None).await?;
     operation
         .finish(&[decision], |status| progress(status, goal))
         .await
 }
 
-async fn start(args: &StartArgs<VerbArgs>, sources: &Sources) -> anyhow::Result<ExitCode> {
-    let operation = Operation::new(&args.operator, sources)?;
+async fn start(args: &StartArgs<VerbArgs>, sources: &SettingSources) -> anyhow::Result<ExitCode> {
+    let operation = ChainOperation::new(&args.operator, sources)?;
     let mut args = args.clone();
 
     let status = operation.registry.status().await?;
@@ -108,7 +108,7 @@ async fn start(args: &StartArgs<VerbArgs>, sources: &Sources) -> anyhow::Result<
         .nodes
         .values()
         .any(|node| matches!(node.runtime, Some(RuntimeInfo::Process { .. })));
-    if let (Target::Local(_), Some(release)) = (&operation.target, &mut args.release)
+    if let (LocatedChain::Local(_), Some(release)) = (&operation.chain, &mut args.release)
         && runs_processes
     {
         // The release is the path of a binary. Make it absolute, because the registry has another
@@ -126,17 +126,17 @@ async fn start(args: &StartArgs<VerbArgs>, sources: &Sources) -> anyhow::Result<
         .await
 }
 
-fn progress(status: &StatusResponse, goal: UpgradePhase) -> Progress {
+fn progress(status: &StatusResponse, goal: UpgradePhase) -> ChangeProgress {
     let Some(upgrade) = &status.upgrade else {
-        return Progress::failed("the registry knows no upgrade".to_owned());
+        return ChangeProgress::failed("the registry knows no upgrade".to_owned());
     };
     match upgrade.phase {
-        phase if phase == goal => Progress::done(upgrade.to_string()),
+        phase if phase == goal => ChangeProgress::done(upgrade.to_string()),
         UpgradePhase::Upgrading | UpgradePhase::Paused | UpgradePhase::RollingBack => {
-            Progress::pending(upgrade.to_string())
+            ChangeProgress::pending(upgrade.to_string())
         }
         UpgradePhase::Completed | UpgradePhase::RolledBack | UpgradePhase::Halted => {
-            Progress::failed(upgrade.to_string())
+            ChangeProgress::failed(upgrade.to_string())
         }
     }
 }

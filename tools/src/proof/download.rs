@@ -9,7 +9,7 @@ use axolotl_chain::{
     receipt_proof::{self, MAX_PROOF_BYTES, ProofQuery, ReceiptProof},
 };
 use axolotl_client::{
-    json_rpc::{JsonRpc, RpcError},
+    json_rpc::{JsonRpcClient, RpcError},
     options::advise,
     output,
 };
@@ -24,7 +24,7 @@ const METHOD_NOT_FOUND: i64 = ErrorKind::MethodNotFound as i64;
 /// Saves the proof of a final transaction. A proof that does not verify against its own genesis is
 /// not saved, since the node may be gone by the time somebody checks the proof.
 pub(crate) async fn save(
-    node: &JsonRpc,
+    node: &JsonRpcClient,
     hash: B256,
     trusted: Option<TrustedBlock>,
     path: &Path,
@@ -48,13 +48,13 @@ pub(crate) async fn save(
         .with_context(|| {
             format!(
                 "the proof from {} does not verify, and was not saved",
-                node.name()
+                node.redacted_url()
             )
         })?;
     ensure!(
         receipt.transaction == hash,
         "{} sent the proof of another transaction; ask another node with --rpc",
-        node.name()
+        node.redacted_url()
     );
 
     files::replace(path, &bytes).with_context(|| format!("cannot write {}", path.display()))
@@ -62,7 +62,7 @@ pub(crate) async fn save(
 
 /// Fetches all pages of a proof, and joins them.
 async fn fetch(
-    node: &JsonRpc,
+    node: &JsonRpcClient,
     hash: B256,
     trusted: Option<TrustedBlock>,
 ) -> anyhow::Result<ReceiptProof> {
@@ -78,7 +78,7 @@ async fn fetch(
         ensure!(
             page.next_page_query != Some(query),
             "{} repeats a page of the proof; ask another node with --rpc",
-            node.name()
+            node.redacted_url()
         );
 
         added_bytes += serde_json::to_vec(&page)?.len();
@@ -92,8 +92,12 @@ async fn fetch(
     Ok(proof)
 }
 
-async fn fetch_page(node: &JsonRpc, hash: B256, query: ProofQuery) -> anyhow::Result<ReceiptProof> {
-    let url = node.name();
+async fn fetch_page(
+    node: &JsonRpcClient,
+    hash: B256,
+    query: ProofQuery,
+) -> anyhow::Result<ReceiptProof> {
+    let url = node.redacted_url();
     match node.get(METHOD, json!([hash, query])).await {
         Ok(Some(page)) => Ok(page),
         Ok(None) => Err(anyhow!(

@@ -75,7 +75,7 @@ pub(super) fn render(receipt: &VerifiedReceipt, trusted: Option<TrustedBlock>) -
             .map(|assumed| ("Assumes", assumed.to_string())),
     );
 
-    table::facts(&lines)
+    table::key_value_lines(&lines)
 }
 
 fn finality_facts(finality: &FinalityEvidence) -> [(&'static str, String); 3] {

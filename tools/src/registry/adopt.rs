@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::bail;
 use axolotl_registry_server::{
-    adopt::{Credentials, adopt, adopt_outside, adopt_records, adopt_restart},
+    adopt::{AuthorityProofFiles, adopt, adopt_records, adopt_restart, adopt_with_external_signer},
     config::SigningArgs,
 };
 use axolotl_service::password;
@@ -54,17 +54,17 @@ impl AdoptArgs {
 
 /// Creates the store, and returns the text to print.
 pub(super) fn run(args: &AdoptArgs) -> anyhow::Result<String> {
-    let password = password::of_keys(args.key_password_file.as_deref())?;
+    let password = password::read_key_password(args.key_password_file.as_deref())?;
     let data_dir = &args.data_dir;
-    let credentials = Credentials {
-        appointment: args.appointment.as_deref(),
-        records: args.records.as_deref(),
-        restart: args.restart.as_deref(),
+    let credentials = AuthorityProofFiles {
+        appointment_file: args.appointment.as_deref(),
+        epoch_records_file: args.records.as_deref(),
+        restart_record_file: args.restart.as_deref(),
     };
 
     let document = match (args.signing.command(), &args.authority_key) {
         (Some(command), _) => {
-            adopt_outside(data_dir, &args.genesis, command.public(), credentials)?
+            adopt_with_external_signer(data_dir, &args.genesis, command.public(), credentials)?
         }
         (None, Some(key)) => adopt(
             data_dir,

@@ -5,15 +5,16 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use axolotl_client::options::OutputArgs;
-use axolotl_settings::Sources;
+use axolotl_settings::SettingSources;
 use clap::{Args, Subcommand};
 use tokio::time::{Instant, sleep};
 
 use super::flags::OperatorArgs;
 use crate::operate::{
-    decide, messages,
+    messages,
     nodes::NodesCommand,
     params::{self, ParamsCommand},
+    post_command,
     scale::ScaleArgs,
     upgrade::{self, UpgradeCommand},
 };
@@ -50,9 +51,10 @@ pub struct JsonArgs {
 }
 
 /// Runs a command, and returns the text to print.
-pub(super) async fn run(alias: Alias, sources: &Sources) -> anyhow::Result<String> {
-    let post =
-        async |operator: OperatorArgs, path| decide(&operator.connect(sources)?, path, None).await;
+pub(super) async fn run(alias: Alias, sources: &SettingSources) -> anyhow::Result<String> {
+    let post = async |operator: OperatorArgs, path| {
+        post_command(&operator.connect(sources)?, path, None).await
+    };
 
     let decision = match alias {
         Alias::Scale(args) => args.send(&args.operator.connect(sources)?).await,
@@ -80,7 +82,7 @@ pub(super) async fn run(alias: Alias, sources: &Sources) -> anyhow::Result<Strin
 /// unless the record has to wait for approvals or for the change delay.
 async fn run_params(
     command: ParamsCommand<JsonArgs, JsonArgs>,
-    sources: &Sources,
+    sources: &SettingSources,
 ) -> anyhow::Result<String> {
     let (args, request) = match command {
         ParamsCommand::Show(args) => {
@@ -107,7 +109,7 @@ async fn run_params(
     let deadline = Instant::now() + RECORD_INCLUSION_TIMEOUT;
     let status = loop {
         let status = registry.status().await.with_context(outcome_unknown)?;
-        let params = params::of(&status).with_context(outcome_unknown)?;
+        let params = params::params_of(&status).with_context(outcome_unknown)?;
         let is_included = params.last_change_epoch >= Some(epoch);
         let awaits_approval_or_delay = params
             .pending_record
@@ -130,10 +132,10 @@ async fn run_params(
         return params::show(&status, true);
     }
 
-    let params = params::of(&status)?;
+    let params = params::params_of(&status)?;
     let mut text = messages(&[decision]);
     if params.pending_record.is_none() && params.scheduled_params.is_none() {
         text.push_str("done: a block has carried the record\n");
     }
-    Ok(text + &params::outlook(params, status.height)?)
+    Ok(text + &params::describe_pending_changes(params, status.height)?)
 }

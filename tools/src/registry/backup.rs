@@ -19,16 +19,16 @@ use axolotl_registry::{
     backup::{Contents, encrypted},
     replica::witness,
     service::wall_ms,
-    signing::AuthorityKey,
+    signing::AuthorityKeyLocation,
     store::{self, Store, StoreCopy},
 };
 use axolotl_registry_core::stored::StoreContents;
 use axolotl_registry_server::adopt::{appointment_path, read_appointment, set_aside_unused};
 use axolotl_service::{
-    http_client::Trust,
+    http_client::TlsTrust,
     password::{self, Password},
 };
-use axolotl_settings::Sources;
+use axolotl_settings::SettingSources;
 use axolotl_storage::genesis_file::is_large;
 use clap::Args;
 use reqwest::StatusCode;
@@ -68,7 +68,7 @@ pub(crate) fn read_password(args: &BackUpArgs) -> anyhow::Result<Password> {
 ///
 /// # Errors
 /// When there is no registry, its store or key cannot be read, or the file cannot be written.
-pub async fn back_up(args: &BackUpArgs, sources: &Sources) -> anyhow::Result<String> {
+pub async fn back_up(args: &BackUpArgs, sources: &SettingSources) -> anyhow::Result<String> {
     let password = read_password(args)?;
     let secrets = args.operator.secrets(sources)?;
     let data_dir = &secrets.token.data_dir;
@@ -95,8 +95,8 @@ pub async fn back_up(args: &BackUpArgs, sources: &Sources) -> anyhow::Result<Str
         secrets.key_path().display()
     );
     let key = match &authority {
-        AuthorityKey::Here(key) => Some(key),
-        AuthorityKey::Outside(_) => None,
+        AuthorityKeyLocation::Here(key) => Some(key),
+        AuthorityKeyLocation::Outside(_) => None,
     };
 
     // Take the newest appointment: on a replica that was given only the key, the appointment file
@@ -123,9 +123,9 @@ pub async fn back_up(args: &BackUpArgs, sources: &Sources) -> anyhow::Result<Str
 /// The parts of a backup archive that are needed to restore a registry.
 pub struct ArchivedRegistry {
     /// The registry's encrypted backup.
-    pub(crate) backup: Vec<u8>,
+    pub(crate) encrypted_backup: Vec<u8>,
     /// The archive's password, which may have come from a pipe.
-    pub(crate) password: Password,
+    pub(crate) archive_password: Password,
     pub(crate) write_genesis: WriteGenesis,
 }
 
@@ -134,7 +134,7 @@ type WriteGenesis = Box<dyn Fn(&Path) -> anyhow::Result<()>>;
 
 /// Opens the archive that a command names, or returns `None` if the command names a backup file.
 /// The caller supplies this function, because the archive modules depend on this module.
-pub type OpenArchive = fn(&BackUpArgs, &Sources) -> anyhow::Result<Option<ArchivedRegistry>>;
+pub type OpenArchive = fn(&BackUpArgs, &SettingSources) -> anyhow::Result<Option<ArchivedRegistry>>;
 
 impl fmt::Debug for ArchivedRegistry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -154,7 +154,9 @@ pub async fn restore(
 ) -> anyhow::Result<String> {
     let name = || args.file.display().to_string();
     let decrypted = match &archive {
-        Some(archive) => registry_backup::decrypt(&archive.password, &archive.backup),
+        Some(archive) => {
+            registry_backup::decrypt(&archive.archive_password, &archive.encrypted_backup)
+        }
         None => {
             let bytes = fs::read(&args.file).with_context(name)?;
             registry_backup::decrypt(&read_password(args)?, &bytes)
@@ -175,7 +177,7 @@ pub async fn restore(
     set_aside_unused(data_dir, public_key)?;
 
     let key_file = args.operator.secrets.key_path();
-    let password = password::of_keys(args.operator.secrets.key_password_file.as_deref())?;
+    let password = password::read_key_password(args.operator.secrets.key_password_file.as_deref())?;
     let password = password.as_ref().map(|password| password.as_str());
     if let Some(archive) = &archive {
         let genesis = tempfile::NamedTempFile::new_in(data_dir)?;
@@ -291,7 +293,7 @@ fn transfer_ownership(path: &Path, owner: &Metadata) {
 /// the nodes notice, and refuse the restored copy.
 async fn ensure_not_running(address: &HealthArgs, authority: &PublicKey) -> anyhow::Result<()> {
     let url = format!("http://{}", SocketAddr::new(address.addr, address.port));
-    let registry = RegistryClient::new(url.parse()?, Trust::System, None)?
+    let registry = RegistryClient::new(url.parse()?, TlsTrust::System, None)?
         .with_timeout(LIVENESS_PROBE_TIMEOUT);
 
     let answer = match registry.get("/membership").await {
@@ -309,7 +311,10 @@ async fn ensure_not_running(address: &HealthArgs, authority: &PublicKey) -> anyh
         Err(_) => return Ok(()),
     };
 
-    let membership = registry.whole(answer).await?.json::<MembershipResponse>();
+    let membership = registry
+        .read_body(answer)
+        .await?
+        .json::<MembershipResponse>();
     if membership.is_ok_and(|membership| membership.authority_key == *authority) {
         bail!("the registry in the backup is alive at {url}; nothing was restored");
     }

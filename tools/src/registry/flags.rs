@@ -8,18 +8,18 @@ use std::{
 use anyhow::Context;
 use axolotl_client::{
     options::{LocalArgs, RegistryArgs},
-    output::Usage,
+    output::UsageError,
     registry::RegistryClient,
 };
-use axolotl_registry::{authority::read_key, signing::AuthorityKey};
+use axolotl_registry::{authority::read_key, signing::AuthorityKeyLocation};
 use axolotl_registry_server::config::SigningArgs;
-use axolotl_service::{control_socket, password::of_keys, registry_urls::RegistryUrls};
-use axolotl_settings::{Role, Source, Sources};
+use axolotl_service::{control_socket, password::read_key_password, registry_urls::RegistryUrls};
+use axolotl_settings::{Role, SettingSource, SettingSources};
 use clap::Args;
 
 use crate::{
     local::LocalChain,
-    locate::{ChainArgs, NAMED_TWICE, Purpose, Target, is_flag},
+    locate::{ChainArgs, ChainSearchPurpose, LocatedChain, NAMED_TWICE, is_flag},
 };
 
 /// The defaults of [`HealthArgs`].
@@ -56,7 +56,7 @@ impl TokenArgs {
     }
 
     /// Returns whether a data directory or token file is named, or the default directory exists.
-    pub(super) fn is_given(&self, sources: &Sources) -> bool {
+    pub(super) fn is_given(&self, sources: &SettingSources) -> bool {
         sources.get(Role::Registry, "DATA_DIR").is_some()
             || self.data_dir.exists()
             || self.admin_token_file.is_some()
@@ -64,8 +64,8 @@ impl TokenArgs {
 
     /// Switches to the data directory and admin token of `target`, if that is a local chain with a
     /// data directory.
-    pub(super) fn follow(&mut self, target: &Target) {
-        if let Target::Local(chain) = target
+    pub(super) fn follow(&mut self, target: &LocatedChain) {
+        if let LocatedChain::Local(chain) = target
             && let Some(data_dir) = chain.data_dir()
         {
             data_dir.clone_into(&mut self.data_dir);
@@ -143,7 +143,7 @@ impl OperatorArgs {
     }
 
     /// Returns whether `--home` or `--docker` was given.
-    pub(super) fn names_local_chain(&self, sources: &Sources) -> bool {
+    pub(super) fn names_local_chain(&self, sources: &SettingSources) -> bool {
         self.local.docker || is_flag(sources, "AXOLOTL_HOME")
     }
 
@@ -155,7 +155,7 @@ impl OperatorArgs {
     /// 3. The registry whose control socket is in the data directory.
     /// 4. The URL in `AXOLOTL_REGISTRY` or `REGISTRY_URL`, if the address is the default.
     /// 5. The address in `--addr` and `--port`.
-    pub(super) fn find(&self, sources: &Sources) -> anyhow::Result<Target> {
+    pub(super) fn find(&self, sources: &SettingSources) -> anyhow::Result<LocatedChain> {
         let remote = &self.remote;
         let token = &self.secrets.token;
         let flags_name_registry = remote.registry.is_some()
@@ -164,25 +164,25 @@ impl OperatorArgs {
                 .any(|name| is_flag(sources, name));
         anyhow::ensure!(
             !(flags_name_registry && self.names_local_chain(sources)),
-            Usage(NAMED_TWICE.to_owned())
+            UsageError(NAMED_TWICE.to_owned())
         );
 
         if let Some(urls) = &remote.registry {
-            return Ok(Target::Url { url: urls.reveal() });
+            return Ok(LocatedChain::Url { url: urls.reveal() });
         }
 
         let address = SocketAddr::new(self.at.addr, self.at.port);
         let is_default_address = address == DEFAULT_ADDRESS;
         let should_use_configured_port = sources
             .get(Role::Client, "REGISTRY_PORT")
-            .is_some_and(|port| port.source != Source::Variable)
+            .is_some_and(|port| port.source != SettingSource::Variable)
             && !token.data_dir.exists();
         let should_search = self.names_local_chain(sources)
             || (!flags_name_registry
                 && is_default_address
                 && (should_use_configured_port || !token.is_given(sources)));
         if should_search {
-            return self.chain().find(sources, Purpose::Operate);
+            return self.chain().find(sources, ChainSearchPurpose::Operate);
         }
 
         if control_socket::find(&token.data_dir).is_ok() {
@@ -193,7 +193,7 @@ impl OperatorArgs {
             .registry_of_tools
             .as_ref()
             .or(remote.registry_of_nodes.as_ref());
-        Ok(Target::Url {
+        Ok(LocatedChain::Url {
             url: url_from_env
                 .filter(|_| is_default_address)
                 .cloned()
@@ -202,11 +202,11 @@ impl OperatorArgs {
     }
 
     /// Returns a client with an operator's rights.
-    pub(super) fn connect(&self, sources: &Sources) -> anyhow::Result<RegistryClient> {
+    pub(super) fn connect(&self, sources: &SettingSources) -> anyhow::Result<RegistryClient> {
         let target = self.find(sources)?;
         let token_file = self.secrets.token.path();
         anyhow::ensure!(
-            matches!(target, Target::Local(_)) || token_file.try_exists().unwrap_or(true),
+            matches!(target, LocatedChain::Local(_)) || token_file.try_exists().unwrap_or(true),
             "{}: there is no admin token for {target}; specify it with --admin-token-file, or name a chain on this machine with \
              --home, --docker or --data-dir",
             token_file.display()
@@ -216,10 +216,11 @@ impl OperatorArgs {
     }
 
     /// Returns the secrets of the chain's registry.
-    pub(super) fn secrets(&self, sources: &Sources) -> anyhow::Result<SecretArgs> {
+    pub(super) fn secrets(&self, sources: &SettingSources) -> anyhow::Result<SecretArgs> {
         let mut secrets = self.secrets.clone();
         let target = self.find(sources)?;
-        let is_in_container = matches!(&target, Target::Local(chain) if chain.data_dir().is_none());
+        let is_in_container =
+            matches!(&target, LocatedChain::Local(chain) if chain.data_dir().is_none());
         anyhow::ensure!(
             !is_in_container || secrets.authority_key_file.is_some(),
             "this command needs the registry's files; run it in the container: docker exec registry axolotl registry …"
@@ -242,15 +243,15 @@ impl SecretArgs {
     ///
     /// # Errors
     /// When the key file is missing or cannot be read.
-    pub fn authority(&self) -> anyhow::Result<AuthorityKey> {
+    pub fn authority(&self) -> anyhow::Result<AuthorityKeyLocation> {
         if let Some(command) = self.signing.command() {
-            return Ok(AuthorityKey::Outside(command));
+            return Ok(AuthorityKeyLocation::Outside(command));
         }
 
         let path = self.key_path();
-        let password = of_keys(self.key_password_file.as_deref())?;
+        let password = read_key_password(self.key_password_file.as_deref())?;
         let key = read_key(&path, password.as_ref().map(|password| password.as_str()))?
             .with_context(|| format!("{}: there is no authority key", path.display()))?;
-        Ok(AuthorityKey::Here(key))
+        Ok(AuthorityKeyLocation::Here(key))
     }
 }

@@ -6,7 +6,7 @@ use anyhow::Context;
 use axolotl_client::registry::RegistryClient;
 use axolotl_common::{Fork, ForkActivation, Height};
 use axolotl_service::user_file;
-use axolotl_settings::Sources;
+use axolotl_settings::SettingSources;
 use clap::Args;
 use reqwest::Method;
 use serde_json::json;
@@ -32,7 +32,7 @@ pub struct ForksArgs {
 }
 
 /// Runs the command, and returns the text to print.
-pub(super) async fn run(args: &ForksArgs, sources: &Sources) -> anyhow::Result<String> {
+pub(super) async fn run(args: &ForksArgs, sources: &SettingSources) -> anyhow::Result<String> {
     let registry = args.operator.connect(sources)?;
     let (method, body) = match (args.fork, args.height.map(Height)) {
         (Some(fork), Some(height)) => (Method::POST, Some(json!(ForkActivation { fork, height }))),

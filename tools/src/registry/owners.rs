@@ -7,12 +7,12 @@ use axolotl_common::{
     owners::{FoundingOwner, OwnerName},
     registry_api::OwnerChange,
 };
-use axolotl_settings::{Sources, value};
+use axolotl_settings::{SettingSources, value};
 use clap::Subcommand;
 use serde_json::json;
 
 use super::flags::OperatorArgs;
-use crate::operate::{decide, proposals};
+use crate::operate::{post_command, proposals};
 
 /// Changes of the owners.
 #[derive(Debug, Subcommand)]
@@ -124,10 +124,13 @@ impl OwnersCommand {
 }
 
 /// Runs a command, and returns the text to print.
-pub(super) async fn run(command: OwnersCommand, sources: &Sources) -> anyhow::Result<String> {
+pub(super) async fn run(
+    command: OwnersCommand,
+    sources: &SettingSources,
+) -> anyhow::Result<String> {
     let (change, operator) = command.into_parts();
     let registry = operator.connect(sources)?;
-    let decision = decide(&registry, "/owners", Some(json!(change))).await?;
+    let decision = post_command(&registry, "/owners", Some(json!(change))).await?;
     let (mut text, status) = proposals::report(&registry, &decision).await?;
 
     // The status gives only the size of the quorum, so infer the rule from that size.

@@ -11,12 +11,12 @@ use axolotl_registry::{
     authority::{load_or_make_key, read_or_make_bearer_token},
     etcd::Etcd,
     replica::{
-        election::{Announcement, Candidacy, LEASE_TTL, POLL_INTERVAL, Roster},
+        election::{Announcement, Candidacy, LEASE_TTL, POLL_INTERVAL, ReplicaRoster},
         witness::{self, WitnessFile},
     },
     store::{
         self, Store, StoreError,
-        shared::{SharedTables, Writer},
+        shared::{EtcdTermWriter, SharedTables},
         transfer::transfer,
     },
 };
@@ -56,7 +56,7 @@ If it is interrupted, run it again.")]
     Move {
         /// Where the store goes.
         #[arg(long, value_enum)]
-        to: StoreHome,
+        to: RegistryStoreLocation,
         /// The store.
         #[command(flatten)]
         args: StoreCommandArgs,
@@ -72,7 +72,7 @@ Stop all replicas, run it on each, and start them. If it is interrupted, run it 
 
 /// Where a store is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum StoreHome {
+pub enum RegistryStoreLocation {
     /// At STORE_URL.
     Etcd,
     /// In DATA_DIR.
@@ -159,18 +159,22 @@ fn create_missing_secrets(args: &SecretArgs) -> anyhow::Result<PublicKey> {
     if let Some(command) = args.signing.command() {
         return Ok(command.public());
     }
-    let password = password::of_keys(args.key_password_file.as_deref())?;
+    let password = password::read_key_password(args.key_password_file.as_deref())?;
     let password = password.as_ref().map(|password| password.as_str());
     Ok(load_or_make_key(&args.key_path(), password, None)?.public())
 }
 
 /// Moves the store between the data directory and etcd, and disables the source.
-async fn move_store(etcd: &Etcd, args: &SecretArgs, to: StoreHome) -> anyhow::Result<String> {
+async fn move_store(
+    etcd: &Etcd,
+    args: &SecretArgs,
+    to: RegistryStoreLocation,
+) -> anyhow::Result<String> {
     let data_dir = &args.token.data_dir;
     let directory = store::directory(data_dir);
 
     match to {
-        StoreHome::Etcd => {
+        RegistryStoreLocation::Etcd => {
             ensure!(
                 directory.is_dir(),
                 "{}: no registry found; specify its directory with --data-dir",
@@ -179,7 +183,7 @@ async fn move_store(etcd: &Etcd, args: &SecretArgs, to: StoreHome) -> anyhow::Re
             // A restored or adopted registry has no admin token yet, and replicas never create one.
             read_or_make_bearer_token(&args.token.path(), TokenFormat::Admin)?;
         }
-        StoreHome::Local => {
+        RegistryStoreLocation::Local => {
             // Without the store's authority key, no registry could start in this data directory.
             let stored_key = Store::shared(SharedTables::load(etcd).await?).authority()?;
             let own_key = args.authority()?.public();
@@ -194,17 +198,17 @@ async fn move_store(etcd: &Etcd, args: &SecretArgs, to: StoreHome) -> anyhow::Re
 
     let _lock = WitnessFile::open(data_dir)?;
     let mut local = Store::open_any(&directory)?;
-    if to == StoreHome::Etcd && local.check_usable().is_ok() {
+    if to == RegistryStoreLocation::Etcd && local.check_usable().is_ok() {
         local.share_appointment(read_appointment(&appointment_path(data_dir))?)?;
     }
     exclusively(etcd, move |mut shared| match to {
-        StoreHome::Etcd => Ok(transfer(&mut local, &mut shared)?),
-        StoreHome::Local => Ok(transfer(&mut shared, &mut local)?),
+        RegistryStoreLocation::Etcd => Ok(transfer(&mut local, &mut shared)?),
+        RegistryStoreLocation::Local => Ok(transfer(&mut shared, &mut local)?),
     })
     .await?;
 
     let data_dir_name = data_dir.display();
-    if to == StoreHome::Etcd {
+    if to == RegistryStoreLocation::Etcd {
         return Ok(format!(
             "Moved the store from {data_dir_name} to {etcd}. Start the registry with STORE_URL set.\n"
         ));
@@ -256,7 +260,7 @@ async fn as_leader<T: Send + 'static>(
 ) -> anyhow::Result<T> {
     let deadline = Instant::now() + REPLICA_EXIT_TIMEOUT;
     loop {
-        let replicas = Roster::read(etcd).await?.replicas;
+        let replicas = ReplicaRoster::read(etcd).await?.replicas;
         let urls: Vec<_> = replicas
             .into_iter()
             .map(|replica| replica.announcement.url)
@@ -278,12 +282,12 @@ async fn as_leader<T: Send + 'static>(
         let Some(since) = candidacy.campaign().await? else {
             bail!("{etcd} is in use; stop all replicas first");
         };
-        let tables = SharedTables::load(etcd).await?.written_by(Writer {
-            since,
+        let tables = SharedTables::load(etcd).await?.written_by(EtcdTermWriter {
+            term_start_revision: since,
             lease: candidacy.lease(),
-            ended: ended.clone(),
+            term_ended: ended.clone(),
             witness: None,
-            runtime: Handle::current(),
+            tokio_runtime: Handle::current(),
         });
         spawn_blocking(move || change(tables)).await?
     };

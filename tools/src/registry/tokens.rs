@@ -8,7 +8,7 @@ use axolotl_common::{
     tokens::TokenId,
 };
 use axolotl_service::user_file;
-use axolotl_settings::Sources;
+use axolotl_settings::SettingSources;
 use clap::Subcommand;
 use reqwest::Method;
 use serde_json::json;
@@ -58,7 +58,10 @@ pub enum TokensCommand {
 }
 
 /// Runs a command, and returns the text to print.
-pub(super) async fn run(command: TokensCommand, sources: &Sources) -> anyhow::Result<String> {
+pub(super) async fn run(
+    command: TokensCommand,
+    sources: &SettingSources,
+) -> anyhow::Result<String> {
     match command {
         TokensCommand::List { operator, json } => {
             let tokens: TokensResponse = operator.connect(sources)?.read("/tokens").await?;
@@ -84,7 +87,7 @@ pub(super) async fn run(command: TokensCommand, sources: &Sources) -> anyhow::Re
                 .json()?;
 
             // The registry returns only the token's ID. The secret derives from the authority key.
-            let token = authority.derive().await?.tokens.token(issued.id);
+            let token = authority.derive().await?.token_key.token(issued.id);
             Ok(format!("{}\n", *token.reveal()))
         }
         TokensCommand::Revoke { operator, id } => {

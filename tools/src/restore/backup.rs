@@ -12,33 +12,35 @@ use std::{
 };
 
 use anyhow::{Context, bail, ensure};
-use axolotl_archive::{ArchiveError, Branch, Route, compare};
+use axolotl_archive::{ArchiveError, ArchivedTimeline, RestoreRoute, compare};
 use axolotl_chain::{
     Chain, ChainEndSummary, HeldBlocks, TimelineAncestry, older_blocks_in, stored::StoredHistory,
     verify_history, verify_state,
 };
-use axolotl_client::output::{self, Usage};
+use axolotl_client::output::{self, UsageError};
 use axolotl_common::{BlockRanges, Epoch, Height, KeyPair, copies::shared_blocks, registry_backup};
 use axolotl_files::At;
 use axolotl_ledger::ChainSpec;
 use axolotl_registry::backup::Contents;
 use axolotl_service::backup_url::BackupUrl;
-use axolotl_settings::{Role, Sources, saved::SavedSettings};
+use axolotl_settings::{Role, SettingSources, saved::SavedSettings};
 use tokio::time::Instant;
 
 use super::RestoreArgs;
 use crate::{
     backup::{
         single::{CHAIN, CLEAR, GENESIS, REGISTRY},
-        stored::{AccessArgs, Listed, growing_timelines, plain_directory, single_in, url_of},
-        target::all_in,
+        stored::{
+            AccessArgs, ListedArchive, growing_timelines, newest_backup_in, plain_directory, url_of,
+        },
+        target::all_backups_in,
     },
     history::{
         archive::ArchivedBlocks,
-        snapshot::{SnapshotBlocks, file_stream},
+        snapshot::{SnapshotBlockReader, file_stream},
     },
     snapshot::{genesis_of, read_file},
-    up::Startup,
+    up::StartupOptions,
 };
 
 /// An opened backup of any kind.
@@ -66,7 +68,7 @@ pub(super) struct RegistryBackup {
 
 /// Where a backup has the chain's state and blocks.
 enum BackupBlocks {
-    Archive(Box<Listed>),
+    Archive(Box<ListedArchive>),
     /// The snapshot file of a single backup, or a bare snapshot.
     Single {
         snapshot: PathBuf,
@@ -78,7 +80,7 @@ enum BackupBlocks {
 pub(super) struct VerifiedBackupSpan {
     pub(super) chain_end: ChainEndSummary,
     /// The archive's base and segments. `None` for a snapshot file, whose state is that of `chain_end`.
-    archive_snapshot_and_segments: Option<Route>,
+    archive_snapshot_and_segments: Option<RestoreRoute>,
 }
 
 /// Verifies the state in a snapshot file, and returns which blocks the file has.
@@ -122,14 +124,14 @@ impl Backup {
     /// the backup settings that the caller does not give.
     pub(super) fn find(
         args: &RestoreArgs,
-        startup: &Startup,
+        startup: &StartupOptions,
         site_settings: Option<&SavedSettings>,
-        sources: &Sources,
+        sources: &SettingSources,
         work: &Path,
     ) -> anyhow::Result<Option<Self>> {
         let setting = |name| {
             startup
-                .plan
+                .role_settings
                 .text(Role::Registry, name)
                 .or_else(|| Some(&site_settings?.get(Role::Registry, name)?.value))
                 .map(PathBuf::from)
@@ -147,7 +149,7 @@ impl Backup {
         if let Some(genesis) = &args.genesis {
             ensure!(
                 source.is_file(),
-                Usage(format!(
+                UsageError(format!(
                     "{}: not a regular file; --genesis is only for a file that `axolotl snapshot export` wrote",
                     source.display()
                 ))
@@ -157,7 +159,7 @@ impl Backup {
 
         ensure!(
             !args.source.as_deref().is_some_and(Path::is_file),
-            Usage(format!(
+            UsageError(format!(
                 "{} is a file; name the directory of a backup, or add --genesis if it is a snapshot",
                 source.display()
             ))
@@ -203,11 +205,11 @@ impl Backup {
         source: &Path,
         access: &AccessArgs,
         site_has_registry: bool,
-        sources: &Sources,
+        sources: &SettingSources,
         work: &Path,
     ) -> anyhow::Result<Self> {
         let url = absolute_url(source)?;
-        let single = plain_directory(&url).map(single_in).transpose()?;
+        let single = plain_directory(&url).map(newest_backup_in).transpose()?;
         let password = access.password()?;
         let name = || url.to_string();
         let decrypt = |file: Vec<u8>| {
@@ -233,7 +235,7 @@ impl Backup {
             });
         }
 
-        let listed = Listed::open(&url, access, &password, sources)?;
+        let listed = ListedArchive::open(&url, access, &password, sources)?;
         let registry = match listed.archive.registry() {
             Ok(file) => Some(decrypt(file)?),
             Err(error) if site_has_registry && error.lost_object().is_some() => {
@@ -251,7 +253,7 @@ impl Backup {
         let genesis_file = work.join(GENESIS);
         Ok(Self {
             registry_backup: registry,
-            spec: listed.genesis(&genesis_file).with_context(name)?,
+            spec: listed.write_genesis(&genesis_file).with_context(name)?,
             url,
             genesis_file,
             blocks: BackupBlocks::Archive(listed.into()),
@@ -266,10 +268,10 @@ impl Backup {
     pub(super) fn open_destination_archive(
         &self,
         args: &RestoreArgs,
-        startup: &Startup,
-        sources: &Sources,
+        startup: &StartupOptions,
+        sources: &SettingSources,
     ) -> Option<Self> {
-        let setting = |name| startup.plan.text(Role::Registry, name);
+        let setting = |name| startup.role_settings.text(Role::Registry, name);
         let destination = setting("BACKUP_URL").filter(|url| !self.is_archive_at(url))?;
 
         // The password and credentials flags are meant for the backup that is being restored. For
@@ -285,7 +287,8 @@ impl Backup {
 
         let open = || {
             let url = absolute_url(Path::new(destination))?;
-            let listed = Listed::open_if_reachable(&url, &access, &access.password()?, sources)?;
+            let listed =
+                ListedArchive::open_if_reachable(&url, &access, &access.password()?, sources)?;
             ensure!(
                 listed.archive.genesis() == self.spec.chain.genesis_hash,
                 "{url} is the archive of another chain"
@@ -318,7 +321,7 @@ impl Backup {
         else {
             return Vec::new();
         };
-        let manifests = all_in(directory).into_iter().rev();
+        let manifests = all_backups_in(directory).into_iter().rev();
         manifests
             .filter(|manifest| manifest.genesis_hash == self.spec.chain.genesis_hash)
             .map(|manifest| directory.join(manifest.name).join(CHAIN))
@@ -350,15 +353,15 @@ impl Backup {
     }
 
     /// Returns the backup's timelines, the latest last.
-    pub(super) fn branches(&self) -> Vec<Branch> {
+    pub(super) fn branches(&self) -> Vec<ArchivedTimeline> {
         match &self.blocks {
             BackupBlocks::Archive(listed) => listed.branches.clone(),
             BackupBlocks::Single { holdings, .. } => {
                 let position: &ChainEndSummary = &holdings.chain_end;
-                vec![Branch {
+                vec![ArchivedTimeline {
                     id: position.timelines.current().into(),
-                    end: position.height,
-                    newest: Some(position.clone()),
+                    highest_listed_height: position.height,
+                    newest_readable_block: Some(position.clone()),
                     is_disowned: false,
                 }]
             }
@@ -397,7 +400,7 @@ impl Backup {
                 let verified = listed
                     .verify(&self.spec, |verifier| verifier.route(timelines, target))
                     .with_context(|| self.url.to_string())?;
-                for error in listed.lost.drain(..) {
+                for error in listed.lost_objects.drain(..) {
                     output::note(&format!("warning: {error}"));
                 }
                 verified.map(|(route, end)| VerifiedBackupSpan {
@@ -431,7 +434,7 @@ impl Backup {
             BackupBlocks::Single { snapshot, holdings } => {
                 let held = BlockRanges::of(holdings.oldest_block, holdings.chain_end.height);
                 let shared = shared_blocks(timelines, &holdings.chain_end.timelines, &held);
-                Box::new(SnapshotBlocks::new(
+                Box::new(SnapshotBlockReader::new(
                     file_stream(snapshot.clone(), spec),
                     shared,
                 ))
@@ -451,9 +454,11 @@ impl Backup {
     pub(super) fn load_base(&self, span: &VerifiedBackupSpan, chain: &Chain) -> anyhow::Result<()> {
         match (&self.blocks, &span.archive_snapshot_and_segments) {
             (BackupBlocks::Archive(listed), Some(route)) => {
-                listed.archive.read_base(&route.base, |snapshot| {
-                    chain.snapshots().import_state(snapshot)
-                })??;
+                listed
+                    .archive
+                    .read_base(&route.base_snapshot, |snapshot| {
+                        chain.snapshots().import_state(snapshot)
+                    })??;
                 Ok(())
             }
             (BackupBlocks::Single { snapshot, .. }, _) => {
@@ -470,7 +475,7 @@ impl Backup {
         else {
             return Ok(());
         };
-        let bar = output::long_bar(route.legs.len() as u64).with_finish(CLEAR);
+        let bar = output::long_bar(route.segments_with_last_height.len() as u64).with_finish(CLEAR);
         bar.wrap_iter(listed.archive.blocks(route))
             .try_for_each(|blocks| Ok(chain.importer().replay(&blocks?)?))
     }
@@ -481,7 +486,10 @@ impl Backup {
         let BackupBlocks::Archive(listed) = &self.blocks else {
             return Ok(());
         };
-        let ends = listed.branches.iter().map(|branch| (branch.id, branch.end));
+        let ends = listed
+            .branches
+            .iter()
+            .map(|branch| (branch.id, branch.highest_listed_height));
         let growing = growing_timelines(
             &listed.archive,
             &self.spec,

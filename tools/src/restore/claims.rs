@@ -11,11 +11,11 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
-use axolotl_client::output::{self, Usage};
+use axolotl_client::output::{self, UsageError};
 use axolotl_common::{NodeId, SignedRecord};
-use axolotl_files::{At, remove_if_there, sync_dir, write_atomic};
+use axolotl_files::{At, remove_if_exists, sync_dir, write_atomic};
 use axolotl_registry::store;
-use axolotl_settings::{Role, Sources, saved::SavedSettings};
+use axolotl_settings::{Role, SettingSources, saved::SavedSettings};
 
 use super::{
     RestoreArgs,
@@ -23,7 +23,7 @@ use super::{
     settings::omitted_settings,
     trees::{copy_tree, names_in},
 };
-use crate::{local::home::WORK, snapshot::restart::read_json, up::staging::Staging};
+use crate::{local::home::WORK, snapshot::restart::read_json, up::staging::StagingDir};
 
 /// The chart's values for `--old-site-is-off` and `--accept-data-loss`.
 pub(super) const HELM_CONSENTS: [&str; 2] =
@@ -35,7 +35,7 @@ const AUTHORITY_KEY_COPY: &str = "authority_key";
 pub(super) fn check_consents(args: &RestoreArgs) -> anyhow::Result<()> {
     ensure!(
         args.old_site_is_off && args.accept_data_loss,
-        Usage(format!(
+        UsageError(format!(
             "nothing was restored; to accept this plan, run `helm uninstall`, and install again with --set {}",
             HELM_CONSENTS.join(",")
         ))
@@ -47,9 +47,9 @@ pub(super) fn check_consents(args: &RestoreArgs) -> anyhow::Result<()> {
 /// record was signed. Writes nothing if no record is signed yet.
 pub(super) fn explain_failed_restart(
     error: &anyhow::Error,
-    staging: &Staging,
+    staging: &StagingDir,
 ) -> anyhow::Result<()> {
-    let Some(signed) = staging.restart()? else {
+    let Some(signed) = staging.staged_restart_record()? else {
         return Ok(());
     };
     output::note(
@@ -66,7 +66,10 @@ pub(super) fn explain_failed_restart(
 
 /// Fails if the chart's values or the inventory lack saved settings, so that the chain would lose
 /// security settings, spares or history.
-pub(super) fn check_settings(saved: &SavedSettings, sources: &Sources) -> anyhow::Result<()> {
+pub(super) fn check_settings(
+    saved: &SavedSettings,
+    sources: &SettingSources,
+) -> anyhow::Result<()> {
     let with_helm_name = |name: String| match name.as_str() {
         "SPARE_NODES" => format!("{name} (in Helm, nodes.spares)"),
         _ => format!("{name} (in Helm, settings.{})", name.to_lowercase()),
@@ -77,7 +80,7 @@ pub(super) fn check_settings(saved: &SavedSettings, sources: &Sources) -> anyhow
         .collect();
     ensure!(
         missing.is_empty(),
-        Usage(format!(
+        UsageError(format!(
             "the chain had settings that are missing now: {}. Add them to the inventory or the chart's values; \
              `axolotl restore SOURCE --unpack DIR` writes the saved \
              settings and their files to DIR/settings",
@@ -94,16 +97,16 @@ pub(super) fn check_settings(saved: &SavedSettings, sources: &Sources) -> anyhow
 }
 
 /// Replaces the staged restart record by the copy in `file`, which carries the approvals.
-pub(super) fn take_approvals(file: &Path, staging: &Staging) -> anyhow::Result<()> {
+pub(super) fn take_approvals(file: &Path, staging: &StagingDir) -> anyhow::Result<()> {
     let approved: SignedRecord = read_json(file).context("restore.approvals")?;
     ensure!(
         staging
-            .restart()?
+            .staged_restart_record()?
             .is_some_and(|staged| staged.record == approved.record),
         "restore.approvals is for another restart; install without it, and have the record in the log approved"
     );
     Ok(write_atomic(
-        &staging.record(),
+        &staging.record_path(),
         &serde_json::to_vec_pretty(&approved)?,
     )?)
 }
@@ -127,7 +130,7 @@ impl MountedVolumeClaims {
     ///
     /// The home is inside node1's claim. A staged validator therefore outlives a Job that fails for
     /// lack of approvals, and can be moved into place without a copy.
-    pub(super) fn adjust_arguments(&self, args: &mut RestoreArgs, sources: &mut Sources) {
+    pub(super) fn adjust_arguments(&self, args: &mut RestoreArgs, sources: &mut SettingSources) {
         const KEY_SETTING: &str = "AUTHORITY_KEY_FILE";
         let home = self.node_volume_dir.join(WORK);
         let path_setting = |name: &str| {
@@ -151,14 +154,17 @@ impl MountedVolumeClaims {
     }
 
     /// Undoes an interrupted run, and checks that the claims are empty.
-    pub(super) fn prepare(&self, staging: &Staging) -> anyhow::Result<()> {
-        self.roll_back(&staging.node(&NodeId::numbered(1)))?;
+    pub(super) fn prepare(&self, staging: &StagingDir) -> anyhow::Result<()> {
+        self.roll_back(&staging.node_dir(&NodeId::numbered(1)))?;
         self.check_empty()
     }
 
     /// Moves a staged restart into the claims.
-    pub(super) fn fill(&self, staging: &Staging) -> anyhow::Result<()> {
-        self.publish(&staging.node(&NodeId::numbered(1)), &staging.registry())?;
+    pub(super) fn fill(&self, staging: &StagingDir) -> anyhow::Result<()> {
+        self.publish(
+            &staging.node_dir(&NodeId::numbered(1)),
+            &staging.registry_dir(),
+        )?;
         output::note("Restored node1 and the registry, which will add the other validators.");
         Ok(())
     }
@@ -231,7 +237,7 @@ impl MountedVolumeClaims {
         fs::rename(staged_registry, &trash)
             .and_then(|()| fs::remove_dir_all(&trash))
             .at("remove", staged_registry)?;
-        remove_if_there(&self.node_volume_dir.join(WORK).join(AUTHORITY_KEY_COPY))?;
+        remove_if_exists(&self.node_volume_dir.join(WORK).join(AUTHORITY_KEY_COPY))?;
 
         // Move the registry's database last, which makes an interruption harmless. A registry
         // without a database does not start the validator, and creates no new chain while node1's

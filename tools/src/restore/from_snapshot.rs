@@ -6,7 +6,7 @@
 use std::process::ExitCode;
 
 use anyhow::{bail, ensure};
-use axolotl_client::output::{self, Usage};
+use axolotl_client::output::{self, UsageError};
 
 use super::{
     RestoreArgs,
@@ -15,12 +15,12 @@ use super::{
 };
 use crate::{
     backup::{
-        single::{CHAIN, GENESIS, Single},
+        single::{CHAIN, GENESIS, SingleBackupDir},
         stored::AccessArgs,
     },
     local::Environment,
-    settings::Settings,
-    up::{self, Startup, UpArgs},
+    settings::ProcessSettings,
+    up::{self, StartupOptions, UpArgs},
 };
 
 /// Lists what this command does not restore, and how to get it back.
@@ -39,18 +39,18 @@ const NOT_RESTORED_WITHOUT_REGISTRY: &str =
 /// When the restart is refused or lacks approvals, or the chain does not start.
 pub async fn run(
     up: UpArgs,
-    mut settings: Settings,
+    mut settings: ProcessSettings,
     environment: Environment,
 ) -> anyhow::Result<ExitCode> {
     let unsupported = "--from-snapshot starts processes only, not containers; use `axolotl restore BACKUP --docker` (see docs/disasters.md)";
-    ensure!(!up.site.docker, Usage(unsupported.to_owned()));
+    ensure!(!up.site.docker, UsageError(unsupported.to_owned()));
 
     let flags = up.restart.clone();
-    let startup = Startup::of(up, &mut settings, environment.clone())?;
+    let startup = StartupOptions::from_up_args(up, &mut settings, environment.clone())?;
     let path = flags.from_snapshot.unwrap_or_default();
-    let (source, genesis) = match &startup.genesis {
+    let (source, genesis) = match &startup.genesis_path {
         _ if path.is_dir() => {
-            let backup = Single::at(&path);
+            let backup = SingleBackupDir::at(&path);
             backup.check_finished()?;
             match flags.authority_key {
                 // The authority key is all that the restart needs from the registry's encrypted
@@ -60,7 +60,7 @@ pub async fn run(
             }
         }
         Some(genesis) if path.is_file() => (path, Some(genesis.clone())),
-        _ => bail!(Usage(format!(
+        _ => bail!(UsageError(format!(
             "--from-snapshot {}: expected a directory that `axolotl backup` wrote, or a regular file that `axolotl snapshot \
              export` wrote, with --genesis and --authority-key",
             path.display()
@@ -75,7 +75,7 @@ pub async fn run(
             credentials_file: None,
         },
         site: startup.site.clone(),
-        nodes: startup.nodes,
+        nodes: startup.validator_count,
         epoch: flags.epoch,
         accept_data_loss: flags.accept_data_loss,
         old_node: flags.old_node,
@@ -103,7 +103,7 @@ pub async fn run(
     // In the foreground, `launch` returns only when the chain has stopped, which is too late to
     // send the nodes the older blocks that they started without. In that case the registry has
     // served those blocks to the nodes while the chain was running.
-    let is_chain_running = code == ExitCode::SUCCESS && startup.detach;
+    let is_chain_running = code == ExitCode::SUCCESS && startup.is_detached;
     if let Some(history) = history.filter(|_| is_chain_running) {
         Box::pin(history.deliver(&startup, &settings.sources)).await?;
     }

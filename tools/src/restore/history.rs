@@ -22,7 +22,7 @@ use axolotl_common::{
     registry_api::{CatchUpProgress, StatusResponse},
 };
 use axolotl_registry_server::restored_from;
-use axolotl_settings::{Role, Sources};
+use axolotl_settings::{Role, SettingSources};
 use tempfile::TempDir;
 use tokio::{
     signal::unix::{SignalKind, signal},
@@ -41,9 +41,9 @@ use crate::{
     backup::single::CLEAR,
     history::{
         HistoryReader, size_of_block,
-        snapshot::{SnapshotBlocks, file_stream},
+        snapshot::{SnapshotBlockReader, file_stream},
     },
-    up::Startup,
+    up::StartupOptions,
 };
 
 /// Limit on the blocks that are added to a chain at a time.
@@ -223,7 +223,7 @@ fn open_source(
         }
         HistorySourceLocation::Snapshot(path, spec) => {
             let stream = file_stream(path.clone(), Arc::clone(spec));
-            Box::new(SnapshotBlocks::new(stream, planned_blocks.clone()))
+            Box::new(SnapshotBlockReader::new(stream, planned_blocks.clone()))
         }
         location => archive_at(location, &restore.survey)
             .expect("a readable source is a directory, a snapshot or a surveyed archive")
@@ -258,7 +258,10 @@ impl DeferredHistory {
         restore: &PlannedRestore<'_>,
         sources: &ReadableHistorySources,
     ) -> Self {
-        let backup_url = restore.startup.plan.text(Role::Registry, "BACKUP_URL");
+        let backup_url = restore
+            .startup
+            .role_settings
+            .text(Role::Registry, "BACKUP_URL");
         let is_served_later =
             |source: &HistorySource| match archive_at(&source.location, &restore.survey) {
                 // The nodes can get an archive's blocks later from this command, if it starts the
@@ -354,7 +357,11 @@ impl DeferredHistoryDelivery {
     }
 
     /// Serves the blocks that no node holds, and waits until the nodes have shared them.
-    pub(super) async fn deliver(self, startup: &Startup, sources: &Sources) -> anyhow::Result<()> {
+    pub(super) async fn deliver(
+        self,
+        startup: &StartupOptions,
+        sources: &SettingSources,
+    ) -> anyhow::Result<()> {
         if self.sources.0.is_empty() {
             return Ok(());
         }
@@ -380,7 +387,7 @@ impl DeferredHistoryDelivery {
         let reader = HistoryReader::new(registry, None);
         let promised = self.deferred_history.blocks_to_deliver_later;
 
-        let missing = reader.ask().await?.missing_blocks;
+        let missing = reader.query_missing_blocks().await?.missing_blocks;
         let to_serve = missing.intersection(&self.sources.holds());
         let still_missing = if to_serve.is_empty() {
             missing

@@ -11,10 +11,12 @@ use axolotl_common::{
     Appointment, Hash, Member, NodeId, SignedRecord, key_file,
     recovery::{ChainRestartFault, check_restart},
 };
-use axolotl_files::{copy_text, create_private_dir, remove_if_there, sync_dir, write_atomic};
+use axolotl_files::{copy_text, create_private_dir, remove_if_exists, sync_dir, write_atomic};
 use axolotl_ledger::ChainSpec;
-use axolotl_registry::signing::AuthorityKey;
-use axolotl_registry_server::adopt::{Credentials, adopt, adopt_outside, adopt_restart};
+use axolotl_registry::signing::AuthorityKeyLocation;
+use axolotl_registry_server::adopt::{
+    AuthorityProofFiles, adopt, adopt_restart, adopt_with_external_signer,
+};
 use axolotl_settings::Role;
 use axolotl_storage::genesis_file::GenesisHead;
 use serde::Serialize;
@@ -23,17 +25,17 @@ use super::trees::{copy_tree, move_entries};
 use crate::{
     backup::single::GENESIS,
     local::home::quoted,
-    snapshot::restart::{self, Restart, read_json},
+    snapshot::restart::{self, RestartChoices, read_json},
     up::{
-        Startup,
+        StartupOptions,
         keys::{key_password, key_path, node_password},
-        staging::Staging,
+        staging::StagingDir,
     },
 };
 
 /// The authority key that signs the restart record, with its appointment if it has one.
 pub(super) struct RestartRecordSigner {
-    pub(super) key: AuthorityKey,
+    pub(super) key: AuthorityKeyLocation,
     pub(super) appointment: Option<Appointment>,
 }
 
@@ -61,8 +63,8 @@ pub(super) struct UnapprovedRestart {
 
 /// The site to be staged for a restart that the operator has accepted.
 pub(super) struct NewSite<'a> {
-    pub(super) startup: &'a Startup,
-    pub(super) staging: &'a Staging,
+    pub(super) startup: &'a StartupOptions,
+    pub(super) staging: &'a StagingDir,
     pub(super) spec: &'a ChainSpec,
     pub(super) genesis_file: &'a Path,
     pub(super) genesis_head: &'a GenesisHead,
@@ -86,7 +88,7 @@ impl NewSite<'_> {
         &self,
         ensure_alone: impl Future<Output = anyhow::Result<()>>,
     ) -> anyhow::Result<SignedRecord> {
-        if !self.staging.record().exists() {
+        if !self.staging.record_path().exists() {
             // The restart record is not signed yet, so the files of a failed attempt can be
             // deleted. If deleting them fails too, the next run removes the leftovers.
             self.stage()
@@ -94,7 +96,7 @@ impl NewSite<'_> {
                 .inspect_err(|_| drop(self.staging.remove()))?;
         }
 
-        let signed = read_json(&self.staging.record())?;
+        let signed = read_json(&self.staging.record_path())?;
         self.check_record(&signed)?;
 
         // Check again that the old chain is not running, because copying a large state may have
@@ -114,11 +116,11 @@ impl NewSite<'_> {
         let mut validators = Vec::new();
         for node_id in (1..).map(NodeId::numbered).take(count) {
             self.startup.note(&format!("Copying it to {node_id} …"));
-            let data = staging.node(&node_id);
+            let data = staging.node_dir(&node_id);
             create_private_dir(&data)?;
             sync_dir(&staging.path().join("nodes"))?;
             let directory = password.open(&data)?;
-            directory.take_genesis(self.genesis_file, self.genesis_head)?;
+            directory.import_genesis(self.genesis_file, self.genesis_head)?;
 
             // Move the chain's files to the last validator instead of copying them, to save a copy.
             let is_last = validators.len() + 1 == count;
@@ -139,15 +141,15 @@ impl NewSite<'_> {
             tokio::task::yield_now().await;
         }
 
-        let chain = restart::read_chain(&staging.node(&NodeId::numbered(1)), &password)?;
-        let restart = Restart {
+        let chain = restart::read_chain(&staging.node_dir(&NodeId::numbered(1)), &password)?;
+        let restart = RestartChoices {
             endorsements: Vec::new(),
-            validators,
-            epoch: self.new_epoch,
+            new_validators: validators,
+            new_epoch: self.new_epoch,
             appointment: self.signer.appointment.clone(),
         };
         let text = serde_json::to_vec_pretty(&restart.sign(&chain, &self.signer.key).await?)?;
-        Ok(write_atomic(&staging.record(), &text)?)
+        Ok(write_atomic(&staging.record_path(), &text)?)
     }
 
     /// Checks that the staged record matches this command's arguments, and has its approvals.
@@ -167,7 +169,7 @@ impl NewSite<'_> {
         ensure!(
             has_same_base && has_same_size && has_same_epoch,
             "there is an unfinished restart from another block, or with another --nodes or epoch. Repeat that command, or discard it with `{}`",
-            staging.discard()
+            staging.discard_command()
         );
 
         match (
@@ -181,7 +183,7 @@ impl NewSite<'_> {
                 let genesis = staging.path().join(GENESIS);
                 copy_text(self.genesis_file, &genesis)?;
                 bail!(UnapprovedRestart {
-                    restart_record_file: staging.record(),
+                    restart_record_file: staging.record_path(),
                     genesis_file: genesis,
                     required_approvals: offline.threshold,
                     collected_approvals: signed.approvals.len()
@@ -197,7 +199,7 @@ impl NewSite<'_> {
         self.create_registry().context("creating the registry")?;
         for validator in &signed.record.members {
             restart::activate(
-                &self.staging.node(&validator.node_id),
+                &self.staging.node_dir(&validator.node_id),
                 &node_password(self.startup),
                 signed,
             )?;
@@ -208,40 +210,43 @@ impl NewSite<'_> {
     /// Creates the registry's store from the genesis, the authority key and the restart record.
     fn create_registry(&self) -> anyhow::Result<()> {
         let signer = self.signer;
-        let data_dir = self.staging.registry();
-        let record_file = self.staging.record();
+        let data_dir = self.staging.registry_dir();
+        let record_file = self.staging.record_path();
         create_private_dir(&data_dir)?;
 
         let appointment_file = self.staging.path().join("appointment.json");
         if let Some(appointment) = &signer.appointment {
             write_atomic(&appointment_file, &serde_json::to_vec(appointment)?)?;
         }
-        let credentials = Credentials {
-            appointment: signer
+        let credentials = AuthorityProofFiles {
+            appointment_file: signer
                 .appointment
                 .as_ref()
                 .map(|_| appointment_file.as_path()),
-            records: None,
-            restart: Some(&record_file),
+            epoch_records_file: None,
+            restart_record_file: Some(&record_file),
         };
 
         // A registry that signs through an external program gets only the public key, even if this
         // command was given the private key.
         let external_key = self
             .startup
-            .plan
+            .role_settings
             .text(Role::Registry, "AUTHORITY_PUBLIC_KEY");
         let document = match (&signer.key, external_key) {
-            (AuthorityKey::Outside(command), _) => {
-                adopt_outside(&data_dir, self.genesis_file, command.public(), credentials)?
-            }
-            (_, Some(key)) => adopt_outside(
+            (AuthorityKeyLocation::Outside(command), _) => adopt_with_external_signer(
+                &data_dir,
+                self.genesis_file,
+                command.public(),
+                credentials,
+            )?,
+            (_, Some(key)) => adopt_with_external_signer(
                 &data_dir,
                 self.genesis_file,
                 key.trim().parse()?,
                 credentials,
             )?,
-            (AuthorityKey::Here(pair), None) => {
+            (AuthorityKeyLocation::Here(pair), None) => {
                 let password = key_password(self.startup)?;
                 let password = password.as_deref().map(String::as_str);
                 let key_destination = key_path(self.startup, self.staging)?;
@@ -257,7 +262,7 @@ impl NewSite<'_> {
                     credentials,
                     password,
                 );
-                remove_if_there(&temporary_key)?;
+                remove_if_exists(&temporary_key)?;
                 adopted?
             }
         };

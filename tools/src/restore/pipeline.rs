@@ -13,7 +13,7 @@
 use std::{collections::BTreeSet, path::Path};
 
 use anyhow::ensure;
-use axolotl_client::output::{self, Usage};
+use axolotl_client::output::{self, UsageError};
 use axolotl_settings::{
     Role,
     saved::{SavedSettings, SettingsOrigin},
@@ -38,16 +38,16 @@ use super::{
 use crate::{
     local::{Environment, old_site},
     operate::ask,
-    settings::{Settings, report},
+    settings::{ProcessSettings, report},
     snapshot::restart::confirm_loss,
-    up::{Startup, check, keys::probe_authority_command, staging::Staging},
+    up::{StartupOptions, check, keys::probe_authority_command, staging::StagingDir},
 };
 
 /// A restore whose plan is made, with all that the remaining steps need.
 pub(super) struct PlannedRestore<'a> {
     pub(super) args: &'a RestoreArgs,
     pub(super) target: &'a RestoreTarget,
-    pub(super) startup: Startup,
+    pub(super) startup: StartupOptions,
     pub(super) site: &'a LockedSite,
     /// The directory for temporary files.
     pub(super) work_dir: &'a Path,
@@ -189,7 +189,7 @@ impl PlannedRestore<'_> {
     /// Fails if there is a sign that the chain still runs outside this site: a node answers, or an
     /// archive grows.
     pub(super) async fn ensure_chain_runs_nowhere_else(&self) -> anyhow::Result<()> {
-        old_site::ensure_only(
+        old_site::ensure_no_survivors(
             self.plan.last_kept_block.genesis_hash,
             &self.args.old_node,
             &self.outside_rpc_addresses(),
@@ -208,7 +208,7 @@ impl PlannedRestore<'_> {
     }
 
     /// Checks all that can be checked without changing the site.
-    async fn check(&self, settings: &Settings) -> anyhow::Result<()> {
+    async fn check(&self, settings: &ProcessSettings) -> anyhow::Result<()> {
         if matches!(self.target, RestoreTarget::Claims(_)) {
             return self.check_claims(settings).await;
         }
@@ -227,7 +227,7 @@ impl PlannedRestore<'_> {
     }
 
     /// Checks the settings as `up` will, so that a fault shows before any data is replaced.
-    fn check_start(&self, settings: &Settings) -> anyhow::Result<()> {
+    fn check_start(&self, settings: &ProcessSettings) -> anyhow::Result<()> {
         let max_validators = self.site.max_validators();
         let default_nodes = self
             .plan
@@ -238,12 +238,12 @@ impl PlannedRestore<'_> {
         let nodes = self.args.nodes.or(default_nodes.try_into().ok());
         ensure!(
             nodes.is_none_or(|nodes| usize::from(nodes) <= max_validators),
-            Usage(format!(
+            UsageError(format!(
                 "--nodes: at most {max_validators} here; `axolotl scale` adds more"
             ))
         );
 
-        let settings_plan = &self.startup.plan;
+        let settings_plan = &self.startup.role_settings;
         let fatal_findings = settings_plan
             .findings
             .iter()
@@ -255,7 +255,7 @@ impl PlannedRestore<'_> {
     }
 
     /// Checks a restore into volume claims, which is always a restart.
-    async fn check_claims(&self, settings: &Settings) -> anyhow::Result<()> {
+    async fn check_claims(&self, settings: &ProcessSettings) -> anyhow::Result<()> {
         report(&settings.sources.unknown_keys(), Vec::new())?;
         if let Some(backup) = &self.survey.backup {
             let saved = backup.settings().cloned().unwrap_or_default();
@@ -281,7 +281,7 @@ impl PlannedRestore<'_> {
 
     /// Stops the site, and stages a restored registry or a restarted chain. Returns the older
     /// blocks that the validators start without, and their sources.
-    async fn stage(&self, staging: &Staging) -> anyhow::Result<history::DeferredHistory> {
+    async fn stage(&self, staging: &StagingDir) -> anyhow::Result<history::DeferredHistory> {
         match (self.target, &self.args.approvals) {
             (RestoreTarget::Claims(_), Some(file)) => claims::take_approvals(file, staging)?,
             (RestoreTarget::Claims(_), None) => {}
@@ -309,12 +309,12 @@ impl PlannedRestore<'_> {
     /// Moves what is staged into the target.
     fn publish(
         &self,
-        staging: &Staging,
+        staging: &StagingDir,
         deferred: &mut history::DeferredHistory,
-        settings: &Settings,
+        settings: &ProcessSettings,
     ) -> anyhow::Result<()> {
         if let RestoreTarget::Claims(claims) = self.target {
-            deferred.leave_to_registry(&staging.registry())?;
+            deferred.leave_to_registry(&staging.registry_dir())?;
             return claims.fill(staging);
         }
 
@@ -326,9 +326,9 @@ impl PlannedRestore<'_> {
         // their old blocks will be read.
         if let Some(home) = self.site.home().filter(|_| self.is_restart()) {
             deferred.follow_move(&home.join("nodes"), || {
-                Ok(staging.superseded()?.join("nodes"))
+                Ok(staging.create_superseded_dir()?.join("nodes"))
             })?;
-            deferred.leave_to_registry(&staging.registry())?;
+            deferred.leave_to_registry(&staging.registry_dir())?;
         }
         self.site.publish(staging, &self.startup, &settings.sources)
     }
@@ -373,11 +373,11 @@ fn saved_settings(
 pub(super) async fn run(
     args: &RestoreArgs,
     target: &RestoreTarget,
-    settings: &mut Settings,
+    settings: &mut ProcessSettings,
     environment: &Environment,
 ) -> anyhow::Result<PreparedRestore> {
     let startup = target.startup(args, settings, environment)?;
-    let staging = Staging::of(&args.site)?;
+    let staging = StagingDir::of(&args.site)?;
     let site = target.open(args, &startup, &staging, &settings.sources)?;
 
     // If an earlier run was interrupted while moving its staged data into place, finish that move
@@ -388,7 +388,7 @@ pub(super) async fn run(
             "an interrupted restore is moving its data into place; `axolotl restore` finishes it"
         );
         output::note("Finishing an interrupted restore …");
-        let was_restart = staging.restart()?.is_some();
+        let was_restart = staging.staged_restart_record()?.is_some();
         site.publish(&staging, &startup, &settings.sources)?;
 
         // Only `up --from-snapshot` returns here. The other commands go on to make a plan, which
@@ -406,7 +406,7 @@ pub(super) async fn run(
     let registry_dir = site.registry(work_dir.path())?;
     let registry_settings = registry_dir
         .as_deref()
-        .and_then(SettingsOrigin::left_in)
+        .and_then(SettingsOrigin::of_stopped_registry)
         .map(|origin| origin.read())
         .transpose()?;
     let backup = Backup::find(
@@ -428,7 +428,7 @@ pub(super) async fn run(
         .map(|backup| backup.url.to_string());
     let is_registry_running = site::registry_client(&startup, &settings.sources).is_some();
     let are_settings_known = !matches!(target, RestoreTarget::Site)
-        || settings.sources.config.is_some()
+        || settings.sources.config_file.is_some()
         || settings_to_restore.iter().any(SavedSettings::is_complete)
         || args.site.was_open(&settings.sources);
 
@@ -500,7 +500,7 @@ pub(super) async fn run(
     let needs_settings = needs_staging || !is_registry_running;
     ensure!(
         are_settings_known || !needs_settings,
-        Usage("the chain's settings are not all known, so it could come back without its tokens and TLS; name them with --config FILE, or pass \
+        UsageError("the chain's settings are not all known, so it could come back without its tokens and TLS; name them with --config FILE, or pass \
                --config /dev/null if it had none".to_owned())
     );
     restore.check(&provisional_settings).await?;

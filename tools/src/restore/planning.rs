@@ -9,7 +9,7 @@
 use std::cmp::Reverse;
 
 use anyhow::{Context, bail, ensure};
-use axolotl_archive::{Branch, TimelineId};
+use axolotl_archive::{ArchivedTimeline, TimelineId};
 use axolotl_chain::ChainEndSummary;
 use axolotl_client::output;
 use axolotl_common::{Epoch, Frontier, FrontierGap, Height};
@@ -23,7 +23,7 @@ use super::{
     timeline::{self, TimelineSelector, timeline_of},
 };
 use crate::{
-    backup::stored::shortfall,
+    backup::stored::explain_unrestorable_block,
     snapshot::restart::limits::{RestartRefusal, SUCCESSOR_ADVICE, restart_epoch},
 };
 
@@ -237,7 +237,7 @@ fn repeated_restart(
 /// The timelines that a plan can continue.
 struct CandidateTimelines {
     /// The timelines in the backup.
-    timelines_in_backup: Vec<Branch>,
+    timelines_in_backup: Vec<ArchivedTimeline>,
     /// The last readable block of each of those timelines, and of each disk.
     last_readable_blocks: Vec<ChainEndSummary>,
 }
@@ -267,7 +267,7 @@ impl CandidateTimelines {
             .map(SurvivingDisk::position);
         let copies = branches
             .iter()
-            .filter_map(|branch| branch.newest.as_ref())
+            .filter_map(|branch| branch.newest_readable_block.as_ref())
             .chain(survey.disks.iter().map(SurvivingDisk::position))
             .chain(superseded.filter(|copy| !is_disowned(copy)))
             .cloned()
@@ -329,7 +329,7 @@ impl CandidateTimelines {
                 let highest_archived = self
                     .timelines_in_backup
                     .iter()
-                    .map(|branch| branch.id.epoch)
+                    .map(|branch| branch.id.first_epoch)
                     .max();
                 if let Some(number) = highest_archived
                     && number > latest.timelines.current().first_epoch
@@ -349,7 +349,9 @@ impl CandidateTimelines {
             .iter()
             .filter(|branch| branch.id == id);
         Ok(ChosenTimeline {
-            last_final_height: archived.fold(best.height, |last, branch| last.max(branch.end)),
+            last_final_height: archived.fold(best.height, |last, branch| {
+                last.max(branch.highest_listed_height)
+            }),
             best_readable_head: best.clone(),
         })
     }
@@ -391,10 +393,12 @@ impl CandidateTimelines {
     /// Warns if another timeline has the number of the chosen one.
     fn warn_of_duplicate_number(&self, id: TimelineId) {
         let mut timelines = self.last_readable_blocks.iter().map(timeline_of);
-        if let Some(duplicate) = timelines.find(|other| other.epoch == id.epoch && *other != id) {
+        if let Some(duplicate) =
+            timelines.find(|other| other.first_epoch == id.first_epoch && *other != id)
+        {
             output::note(&format!(
                 "warning: the chain was restarted twice as timeline {}. This plan continues {id}; for the other, use --timeline {duplicate}",
-                id.epoch
+                id.first_epoch
             ));
         }
     }
@@ -416,7 +420,7 @@ fn plan_new_restore(
         .timelines_in_backup
         .iter()
         .find(|branch| branch.id == id);
-    let archived_end = archived.and_then(|branch| branch.newest.as_ref());
+    let archived_end = archived.and_then(|branch| branch.newest_readable_block.as_ref());
     survey.set_forked_disks_aside(archived_end, flags.height.is_some())?;
 
     // Forked disks must not decide where the timeline ends, so it is chosen again without them.
@@ -454,7 +458,7 @@ fn plan_new_restore(
     let destination_branches = survey.destination_archive.iter().flat_map(Backup::branches);
     let destination_copies: Vec<ChainEndSummary> = destination_branches
         .filter(|branch| !branch.is_disowned)
-        .filter_map(|branch| branch.newest)
+        .filter_map(|branch| branch.newest_readable_block)
         .collect();
     let copies = candidates.latest().into_iter().chain(&destination_copies);
     let latest = copies
@@ -618,7 +622,10 @@ fn restart_from(
         )),
         nearest => {
             let nearest_in_backup = nearest.map(|span| span.chain_end.height);
-            bail!(shortfall(nearest_disk.max(nearest_in_backup), target))
+            bail!(explain_unrestorable_block(
+                nearest_disk.max(nearest_in_backup),
+                target
+            ))
         }
     }
 }

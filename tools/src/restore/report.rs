@@ -133,7 +133,9 @@ fn surviving_copies(survey: &RestoreSurvey, plan: &RestorePlan) -> Vec<Surviving
 
     for backup in survey.backups() {
         for branch in backup.branches() {
-            let Some(end) = &branch.newest else { continue };
+            let Some(end) = &branch.newest_readable_block else {
+                continue;
+            };
             let kind = if branch.is_disowned {
                 DISOWNED_KIND
             } else {
@@ -308,7 +310,7 @@ impl RestoreReport {
         format!(
             "{}\n{}\n",
             table::render(headings, &rows, false),
-            table::facts(&plan_lines)
+            table::key_value_lines(&plan_lines)
         )
     }
 

@@ -11,10 +11,10 @@ use axolotl_chain::ChainEndSummary;
 use axolotl_client::output;
 use axolotl_common::{Appointment, BlockRanges, Height, PublicKey};
 use axolotl_files::{At, copy_text, create_private_dir, write_atomic};
-use axolotl_registry::signing::AuthorityKey;
+use axolotl_registry::signing::AuthorityKeyLocation;
 use axolotl_registry_core::features::history::types::AcceptedLoss;
 use axolotl_registry_server::adopt::{
-    accept_loss, appointment_path, carry_over, read_appointment, with_trails_of,
+    accept_loss, appointment_path, carry_over, merge_audit_trails, read_appointment,
 };
 use axolotl_settings::Role;
 
@@ -31,7 +31,7 @@ use crate::{
     snapshot::restart::{check_authority, read_json},
     up::{
         keys::{probe_authority_command, read_authority_key},
-        staging::Staging,
+        staging::StagingDir,
     },
 };
 
@@ -77,18 +77,18 @@ pub(super) async fn check(restore: &PlannedRestore<'_>) -> anyhow::Result<()> {
 
 /// Finds the authority key. In order of precedence, it comes from `--authority-key`,
 /// `AUTHORITY_COMMAND`, the registry's key file, or the backup.
-async fn authority_key(restore: &PlannedRestore<'_>) -> anyhow::Result<AuthorityKey> {
+async fn authority_key(restore: &PlannedRestore<'_>) -> anyhow::Result<AuthorityKeyLocation> {
     let survey = &restore.survey;
     let named_file = restore.args.authority_key.as_ref();
     if named_file.is_none()
         && let Some(command) = probe_authority_command(&restore.startup).await?
     {
-        return Ok(AuthorityKey::Outside(command));
+        return Ok(AuthorityKeyLocation::Outside(command));
     }
 
     let configured_file = restore
         .startup
-        .plan
+        .role_settings
         .text(Role::Registry, "AUTHORITY_KEY_FILE")
         .map(PathBuf::from);
     let registry_file = configured_file
@@ -100,7 +100,7 @@ async fn authority_key(restore: &PlannedRestore<'_>) -> anyhow::Result<Authority
             "the authority key is lost; name a backup that has it, pass --authority-key, or set AUTHORITY_COMMAND and AUTHORITY_PUBLIC_KEY",
         )?,
     };
-    Ok(AuthorityKey::Here(key))
+    Ok(AuthorityKeyLocation::Here(key))
 }
 
 /// Finds the newest appointment of `key` in the surviving registry, the backup and the disks, or
@@ -170,7 +170,7 @@ pub(super) async fn find_signer(
 /// The site must be stopped.
 pub(super) async fn stage(
     restore: &PlannedRestore<'_>,
-    staging: &Staging,
+    staging: &StagingDir,
 ) -> anyhow::Result<DeferredHistory> {
     let end = &restore.plan.last_kept_block;
     let inputs = ChainInputs::of(restore)?;
@@ -188,7 +188,7 @@ pub(super) async fn stage(
     // If an interrupted run has already signed the restart record, it has also copied the chain to
     // the new validators, so the chain need not be assembled again.
     let chain = restore.work_dir.join("chain");
-    if !staging.record().exists() {
+    if !staging.record_path().exists() {
         let above_deferred = deferred.blocks_to_deliver_later.last().map(Height::next);
         let oldest = above_deferred.unwrap_or(restore.history_sources.oldest_block());
         inputs.assemble(restore, &chain, &sources, oldest)?;
@@ -214,7 +214,7 @@ pub(super) async fn stage(
     if let Some(old_registry) = &restore.survey.registry_dir {
         let token = old_registry.join(ADMIN_TOKEN_FILE);
         if token.exists() {
-            copy_text(&token, &staging.registry().join(ADMIN_TOKEN_FILE))?;
+            copy_text(&token, &staging.registry_dir().join(ADMIN_TOKEN_FILE))?;
         }
     }
     if let Some(old_store) = restore.survey.store_to_keep(end) {
@@ -224,15 +224,15 @@ pub(super) async fn stage(
             .validator_target
             .is_some_and(|scaled| scaled.requested_validators == end.validators.len());
         let keeps_target = was_target_reached && restore.args.nodes.is_none();
-        let old_store = with_trails_of(old_store, &restore.survey.registry_stores);
-        carry_over(&staging.registry(), &old_store, keeps_target)?;
+        let old_store = merge_audit_trails(old_store, &restore.survey.registry_stores);
+        carry_over(&staging.registry_dir(), &old_store, keeps_target)?;
     }
 
     let loss = AcceptedLoss {
         blocks: accepted_loss(restore),
         restart: signed.record.number,
     };
-    accept_loss(&staging.registry(), loss)?;
+    accept_loss(&staging.registry_dir(), loss)?;
     Ok(deferred)
 }
 

@@ -13,7 +13,7 @@ use axolotl_common::{
 };
 use axolotl_files::create_private_dir;
 use axolotl_registry::backup::Contents;
-use axolotl_settings::Sources;
+use axolotl_settings::SettingSources;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -24,14 +24,14 @@ use super::{
 };
 use crate::{
     local::old_site,
-    operate::decide,
+    operate::post_command,
     registry::backup::{install, install_large_genesis},
     snapshot::restart::{check_authority, read_json},
     up::{
-        Startup,
+        StartupOptions,
         keys::{key_password, key_path, probe_authority_command},
         ready::needs_take_over,
-        staging::Staging,
+        staging::StagingDir,
     },
 };
 
@@ -104,7 +104,7 @@ pub(super) async fn check_registry(restore: &PlannedRestore<'_>) -> anyhow::Resu
 /// Stages a registry's data directory from the registry's backup.
 pub(super) fn stage_registry(
     restore: &PlannedRestore<'_>,
-    staging: &Staging,
+    staging: &StagingDir,
 ) -> anyhow::Result<()> {
     let backup = restore
         .survey
@@ -117,7 +117,7 @@ pub(super) fn stage_registry(
         .context("a snapshot has no registry")?;
     let saved = &registry.contents;
 
-    let directory = staging.registry();
+    let directory = staging.registry_dir();
     staging.remove()?;
     create_private_dir(&directory)?;
 
@@ -220,8 +220,8 @@ impl RecoveryDecision {
     /// because the caller races it against the start of the chain.
     pub(super) async fn submit(
         &self,
-        startup: &Startup,
-        sources: &Sources,
+        startup: &StartupOptions,
+        sources: &SettingSources,
     ) -> anyhow::Result<Infallible> {
         let started = Instant::now();
         let mut last_shown_reason = None;
@@ -239,7 +239,7 @@ impl RecoveryDecision {
                 continue;
             };
 
-            let error = match decide(registry, "/recover", Some(json!(request))).await {
+            let error = match post_command(registry, "/recover", Some(json!(request))).await {
                 Ok(decision) => {
                     startup.note(&decision.message);
                     return std::future::pending().await;

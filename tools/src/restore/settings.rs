@@ -14,10 +14,10 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
-use axolotl_client::output::{self, Usage};
+use axolotl_client::output::{self, UsageError};
 use axolotl_files::{create_private_dir, write_atomic};
 use axolotl_settings::{
-    Role, SettingsFile, Source, Sources, Value, node_env, plan,
+    Role, SettingSource, SettingSources, SettingValue, SettingsFile, node_env, plan,
     saved::{SavedSetting, SavedSettings, is_lasting_file},
 };
 use zeroize::Zeroizing;
@@ -91,7 +91,7 @@ pub(super) fn apply(
     site: &SiteArgs,
     parent: &Path,
     backup_url: Option<&str>,
-    sources: &mut Sources,
+    sources: &mut SettingSources,
 ) -> anyhow::Result<()> {
     report(&sources.unknown_keys(), Vec::new())?;
 
@@ -128,9 +128,9 @@ pub(super) fn apply(
 
         // A `BACKUP_URL` in the settings file that an earlier restore wrote names the archive that
         // was restored then. The user did not set it, so it must not override the new URL.
-        let is_outdated = |value: &Value| {
+        let is_outdated = |value: &SettingValue| {
             new_url.is_some()
-                && matches!(&value.source, Source::File { path, .. } if *path == site_file)
+                && matches!(&value.source, SettingSource::File { path, .. } if *path == site_file)
         };
         let from_user = user_value(saved, setting, sources).filter(|value| !is_outdated(value));
         if let Some(value) = from_user {
@@ -153,7 +153,7 @@ pub(super) fn apply(
 
     ensure!(
         draft.settings_with_missing_files.is_empty(),
-        Usage(format!(
+        UsageError(format!(
             "the backup could not read these files of the chain:\n  {}\nSet each to a file, as a variable or with --config, and repeat this command",
             draft.settings_with_missing_files.join("\n  ")
         ))
@@ -177,7 +177,7 @@ pub(super) fn apply(
     draft.write(&directory)?;
 
     if !is_trial
-        && let Some(user_file) = &sources.config
+        && let Some(user_file) = &sources.config_file
         && user_file.path != file
     {
         output::note(&format!(
@@ -186,7 +186,7 @@ pub(super) fn apply(
             file.display()
         ));
     }
-    sources.config = Some(SettingsFile::read(&file)?);
+    sources.config_file = Some(SettingsFile::read(&file)?);
     Ok(())
 }
 
@@ -195,10 +195,17 @@ pub(super) fn apply(
 ///
 /// # Errors
 /// When the file cannot be written.
-pub(super) fn ensure_restored_file(site: &SiteArgs, sources: &Sources) -> anyhow::Result<PathBuf> {
+pub(super) fn ensure_restored_file(
+    site: &SiteArgs,
+    sources: &SettingSources,
+) -> anyhow::Result<PathBuf> {
     let directory = site.directory()?.join(RESTORED);
     let file = directory.join(FILE);
-    if sources.config.as_ref().is_none_or(|used| used.path != file) {
+    if sources
+        .config_file
+        .as_ref()
+        .is_none_or(|used| used.path != file)
+    {
         let draft = SettingsDraft {
             entries: sources.portable_entries(),
             ..SettingsDraft::default()
@@ -230,7 +237,7 @@ pub(super) fn write(saved: &SavedSettings, directory: &Path) -> anyhow::Result<(
 
 /// Returns the names of the security, spare and history settings that the chain had, and that
 /// `sources` omit or leave at their defaults.
-pub(super) fn omitted_settings(saved: &SavedSettings, sources: &Sources) -> Vec<String> {
+pub(super) fn omitted_settings(saved: &SavedSettings, sources: &SettingSources) -> Vec<String> {
     let mut names = BTreeSet::new();
     for setting in saved.all() {
         let name = setting.name.as_str();
@@ -240,7 +247,7 @@ pub(super) fn omitted_settings(saved: &SavedSettings, sources: &Sources) -> Vec<
             continue;
         }
 
-        let current = plan::given(sources, setting.role).remove(name);
+        let current = plan::values_given_to(sources, setting.role).remove(name);
         if current.is_none_or(|current| is_default(setting, &current.text, sources)) {
             names.insert(setting.name.clone());
         }
@@ -249,11 +256,11 @@ pub(super) fn omitted_settings(saved: &SavedSettings, sources: &Sources) -> Vec<
 }
 
 /// Returns whether `value` is the default of a setting.
-fn is_default(setting: &SavedSetting, value: &str, sources: &Sources) -> bool {
+fn is_default(setting: &SavedSetting, value: &str, sources: &SettingSources) -> bool {
     // Look at the defaults of `axolotl up` (the launcher) too: the registry reads the gateway's
     // port, but only the launcher declares a default for it.
     let roles = [setting.role, Role::Launcher].into_iter();
-    let mut declared = roles.flat_map(|role| sources.catalogue.of(role));
+    let mut declared = roles.flat_map(|role| sources.catalogue.settings_of(role));
     declared.any(|(name, default)| name == setting.name && default == Some(value.trim()))
 }
 
@@ -262,7 +269,7 @@ fn is_default(setting: &SavedSetting, value: &str, sources: &Sources) -> bool {
 fn applicable_settings<'a>(
     saved: &'a SavedSettings,
     site: &SiteArgs,
-    sources: &Sources,
+    sources: &SettingSources,
     should_warn: bool,
 ) -> anyhow::Result<Vec<&'a SavedSetting>> {
     let catalogue = &sources.catalogue;
@@ -311,7 +318,7 @@ fn applicable_settings<'a>(
                     "warning: the {role} had {name}, which this release lacks"
                 ));
             }
-        } else if !site.launcher().decides(catalogue, role, name) {
+        } else if !site.launcher().overrides_setting(catalogue, role, name) {
             applicable.push(setting);
         } else if should_warn && setting.is_security {
             output::note(&format!(
@@ -323,13 +330,17 @@ fn applicable_settings<'a>(
 }
 
 /// Returns the value that the user gives in place of a saved one.
-fn user_value(saved: &SavedSettings, setting: &SavedSetting, sources: &Sources) -> Option<Value> {
-    let value = plan::given(sources, setting.role).remove(&setting.name)?;
+fn user_value(
+    saved: &SavedSettings,
+    setting: &SavedSetting,
+    sources: &SettingSources,
+) -> Option<SettingValue> {
+    let value = plan::values_given_to(sources, setting.role).remove(&setting.name)?;
     let overrides_saved = match value.source {
         // This value was inherited from the setting `origin`. It replaces the saved value only if
         // the two settings were equal in the backup too. For example, a new token for the nodes
         // must not replace a gateway token that had been set separately.
-        Source::Implied(origin) => saved
+        SettingSource::Implied(origin) => saved
             .all()
             .iter()
             .any(|other| other.name == origin && other.value == setting.value),
@@ -339,9 +350,14 @@ fn user_value(saved: &SavedSettings, setting: &SavedSetting, sources: &Sources) 
 }
 
 /// Removes the user's value of a setting, which would take precedence over the restored one.
-fn remove_override(name: &str, source: &Source, sources: &mut Sources, draft: &mut SettingsDraft) {
+fn remove_override(
+    name: &str,
+    source: &SettingSource,
+    sources: &mut SettingSources,
+    draft: &mut SettingsDraft,
+) {
     const NODE_ENV: &str = "NODE_ENV";
-    if *source != Source::NodeEnv {
+    if *source != SettingSource::NodeEnv {
         sources.unset(name);
         return;
     }

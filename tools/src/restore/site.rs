@@ -3,35 +3,39 @@
 use std::path::{Path, PathBuf};
 
 use axolotl_client::registry::RegistryClient;
-use axolotl_settings::Sources;
+use axolotl_settings::SettingSources;
 
 use crate::{
     local::{
         LocalChain,
-        home::{Home, Lock},
-        members::{self, Role},
+        home::{ChainHome, HomeLock},
+        members::{self, ProcessRole},
     },
     snapshot::disk::{self, DiskState},
     up::{
-        Startup, docker::volumes::Volumes, keys::node_password, services, staging::Staging, stop,
+        StartupOptions, docker::volumes::LockedChainVolumes, keys::node_password, services,
+        staging::StagingDir, stop,
     },
 };
 
 /// A site, locked against other starts and stops.
 pub(super) enum LockedSite {
-    Processes { home: Home, _lock: Option<Lock> },
-    Docker(Volumes),
+    Processes {
+        home: ChainHome,
+        _lock: Option<HomeLock>,
+    },
+    Docker(LockedChainVolumes),
 }
 
 impl LockedSite {
     /// Opens and locks the site. With `is_read_only`, a home is opened even if its lock is taken.
     pub(super) fn open(
-        startup: &Startup,
-        sources: &Sources,
+        startup: &StartupOptions,
+        sources: &SettingSources,
         is_read_only: bool,
     ) -> anyhow::Result<Self> {
         if startup.site.docker {
-            return Volumes::open(startup, sources).map(Self::Docker);
+            return LockedChainVolumes::open(startup, sources).map(Self::Docker);
         }
 
         let home = startup.site.home()?;
@@ -45,7 +49,7 @@ impl LockedSite {
         Ok(Self::Processes { home, _lock })
     }
 
-    pub(super) fn home(&self) -> Option<&Home> {
+    pub(super) fn home(&self) -> Option<&ChainHome> {
         match self {
             Self::Processes { home, .. } => Some(home),
             Self::Docker(_) => None,
@@ -55,7 +59,7 @@ impl LockedSite {
     /// Inspects the disk of each node that holds a chain, and returns the results by node label.
     pub(super) async fn disks(
         &self,
-        startup: &Startup,
+        startup: &StartupOptions,
     ) -> anyhow::Result<Vec<(String, anyhow::Result<DiskState>)>> {
         let home = match self {
             Self::Processes { home, .. } => home,
@@ -77,7 +81,7 @@ impl LockedSite {
     pub(super) fn disk(&self, label: &str, work: &Path) -> anyhow::Result<PathBuf> {
         match self {
             Self::Processes { home, .. } => Ok(home.join(&format!("nodes/{label}/data"))),
-            Self::Docker(volumes) => volumes.disk(label, work),
+            Self::Docker(volumes) => volumes.copy_disk(label, work),
         }
     }
 
@@ -85,7 +89,7 @@ impl LockedSite {
     pub(super) fn registry(&self, work: &Path) -> anyhow::Result<Option<PathBuf>> {
         match self {
             Self::Processes { home, .. } => Ok(home.has_store().then(|| home.join("registry"))),
-            Self::Docker(volumes) => volumes.registry(work),
+            Self::Docker(volumes) => volumes.copy_registry(work),
         }
     }
 
@@ -93,7 +97,7 @@ impl LockedSite {
     pub(super) fn max_validators(&self) -> usize {
         match self {
             Self::Processes { .. } => usize::MAX,
-            Self::Docker(_) => Volumes::MAX_VALIDATORS,
+            Self::Docker(_) => LockedChainVolumes::MAX_VALIDATORS,
         }
     }
 
@@ -106,9 +110,9 @@ impl LockedSite {
     }
 
     /// Checks that the ports of a stopped home's services are free. Checks nothing under Docker.
-    pub(super) fn check_ports(&self, startup: &Startup) -> anyhow::Result<()> {
+    pub(super) fn check_ports(&self, startup: &StartupOptions) -> anyhow::Result<()> {
         if self.home().is_some() {
-            for role in Role::SERVICES {
+            for role in ProcessRole::SERVICES {
                 services::check_port(startup, role)?;
             }
         }
@@ -119,9 +123,9 @@ impl LockedSite {
     /// data, and removes the staging directory.
     pub(super) fn publish(
         &self,
-        staging: &Staging,
-        startup: &Startup,
-        sources: &Sources,
+        staging: &StagingDir,
+        startup: &StartupOptions,
+        sources: &SettingSources,
     ) -> anyhow::Result<()> {
         match self {
             Self::Processes { home, .. } => staging.publish(home, startup),
@@ -132,14 +136,17 @@ impl LockedSite {
 
 /// Returns an operator's client of the site's registry, if the registry runs. Does not lock the
 /// site.
-pub(super) fn registry_client(startup: &Startup, sources: &Sources) -> Option<RegistryClient> {
+pub(super) fn registry_client(
+    startup: &StartupOptions,
+    sources: &SettingSources,
+) -> Option<RegistryClient> {
     let chain = if startup.site.docker {
         let network = crate::local::docker::network(sources);
         LocalChain::containers(Some(&network)).ok()?.pop()?
     } else {
         let home = startup.site.home().ok()?;
-        let registry = members::find(&home, Role::Registry)?;
-        LocalChain::in_data_dir(&registry.directory)
+        let registry = members::find(&home, ProcessRole::Registry)?;
+        LocalChain::in_data_dir(&registry.data_dir_or_home)
     };
-    chain.operator().ok()
+    chain.operator_client().ok()
 }

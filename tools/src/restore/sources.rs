@@ -22,7 +22,7 @@ use super::{
     planning::RestorePlan,
     survey::RestoreSurvey,
 };
-use crate::{backup::single::Single, snapshot::genesis_of};
+use crate::{backup::single::SingleBackupDir, snapshot::genesis_of};
 
 /// Where a source is read.
 #[derive(Clone)]
@@ -185,7 +185,7 @@ impl HistorySources {
             .missing(&BlockRanges::of(self.first_height, self.last_height));
 
         // A backup's manifest lists the snapshot's blocks, which saves opening the file.
-        let backup_dir = path.parent().map(Single::at);
+        let backup_dir = path.parent().map(SingleBackupDir::at);
         let manifest = backup_dir.and_then(|backup| backup.manifest().ok());
         let adds_nothing = manifest
             .as_ref()

@@ -12,7 +12,7 @@ use axolotl_common::{CommitCertificate, Epoch, FrontierGap, Hash, Origin, error_
 use axolotl_registry::store::{self, Store};
 use axolotl_registry_core::stored::StoreContents;
 use axolotl_registry_server::restored_from;
-use axolotl_settings::{Role, Sources};
+use axolotl_settings::{Role, SettingSources};
 use axolotl_storage::DataDir;
 
 use super::{
@@ -26,7 +26,7 @@ use crate::{
     local::home::SUPERSEDED,
     registry::backup::load_copy,
     snapshot::disk,
-    up::{Startup, keys::node_password, ready::needs_take_over},
+    up::{StartupOptions, keys::node_password, ready::needs_take_over},
 };
 
 /// Everything that survives of a chain, in the site and outside it.
@@ -59,8 +59,8 @@ pub(super) struct RestoreSurvey {
 /// Reads the store of the site's registry, whether or not the registry runs.
 async fn read_site_store(
     registry_dir: &Path,
-    startup: &Startup,
-    sources: &Sources,
+    startup: &StartupOptions,
+    sources: &SettingSources,
     work_dir: &Path,
 ) -> anyhow::Result<StoreContents> {
     let Some(client) = site::registry_client(startup, sources) else {
@@ -80,7 +80,10 @@ async fn read_site_store(
 }
 
 /// Inspects a data directory that the site will not start.
-async fn inspect_outside_disk(path: &Path, startup: &Startup) -> anyhow::Result<SurvivingDisk> {
+async fn inspect_outside_disk(
+    path: &Path,
+    startup: &StartupOptions,
+) -> anyhow::Result<SurvivingDisk> {
     // The operator may have named `HOME/nodes/NODE`, whose data is in the subdirectory `data`.
     let nested = path.join("data");
     let path = if nested.is_dir() {
@@ -125,11 +128,11 @@ impl RestoreSurvey {
         site: &LockedSite,
         registry_dir: Option<PathBuf>,
         backup: Option<Backup>,
-        (args, startup): (&RestoreArgs, &Startup),
-        sources: &Sources,
+        (args, startup): (&RestoreArgs, &StartupOptions),
+        sources: &SettingSources,
         work_dir: &Path,
     ) -> anyhow::Result<Self> {
-        let trust = startup.plan.text(Role::Registry, "RECOVERY_TRUST");
+        let trust = startup.role_settings.text(Role::Registry, "RECOVERY_TRUST");
         let mut survey = Self {
             assumes_byzantine_survivors: trust
                 .is_some_and(|trust| trust.trim().eq_ignore_ascii_case("byzantine")),
@@ -188,7 +191,7 @@ impl RestoreSurvey {
     async fn add_earlier_sources(
         &mut self,
         genesis: Option<Hash>,
-        startup: &Startup,
+        startup: &StartupOptions,
     ) -> anyhow::Result<()> {
         let mut paths = superseded_directories(&startup.site.directory()?);
         if let Some(registry) = &self.registry_dir {

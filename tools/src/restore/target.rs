@@ -9,20 +9,20 @@ use std::{
 };
 
 use anyhow::ensure;
-use axolotl_client::output::Usage;
+use axolotl_client::output::UsageError;
 use axolotl_files::At;
-use axolotl_settings::Sources;
+use axolotl_settings::SettingSources;
 use tempfile::TempDir;
 
 use super::{RestoreArgs, claims::MountedVolumeClaims, site::LockedSite};
 use crate::{
     local::{
         Environment,
-        home::{Home, WORK},
+        home::{ChainHome, WORK},
         members,
     },
-    settings::Settings,
-    up::{Startup, staging::Staging},
+    settings::ProcessSettings,
+    up::{StartupOptions, staging::StagingDir},
 };
 
 /// Where a restore puts the chain.
@@ -34,7 +34,7 @@ pub(super) enum RestoreTarget {
     /// operator moves the new data directories to other machines.
     StoppedSite,
     /// `up --from-snapshot`: an empty home, which is started with the caller's settings alone.
-    EmptyHome(Box<Startup>),
+    EmptyHome(Box<StartupOptions>),
     /// `restore --claims`: the volumes that the Helm chart or the playbooks provide. The caller's
     /// settings must protect the chain as the saved ones did.
     Claims(MountedVolumeClaims),
@@ -47,11 +47,11 @@ impl RestoreTarget {
     pub(super) fn startup(
         &self,
         args: &RestoreArgs,
-        settings: &Settings,
+        settings: &ProcessSettings,
         environment: &Environment,
-    ) -> anyhow::Result<Startup> {
+    ) -> anyhow::Result<StartupOptions> {
         match self {
-            Self::EmptyHome(startup) => Ok(Startup::clone(startup)),
+            Self::EmptyHome(startup) => Ok(StartupOptions::clone(startup)),
             _ => args.startup(&mut settings.clone(), environment.clone()),
         }
     }
@@ -79,15 +79,15 @@ impl RestoreTarget {
     pub(super) fn open(
         &self,
         args: &RestoreArgs,
-        startup: &Startup,
-        staging: &Staging,
-        sources: &Sources,
+        startup: &StartupOptions,
+        staging: &StagingDir,
+        sources: &SettingSources,
     ) -> anyhow::Result<LockedSite> {
         match self {
             Self::Claims(claims) => claims.prepare(staging)?,
             Self::UnpackDirectory(directory) => ensure!(
                 args.dry_run || !directory.exists(),
-                Usage(format!(
+                UsageError(format!(
                     "--unpack {}: it exists; name a new directory",
                     directory.display()
                 ))
@@ -143,11 +143,11 @@ fn parent_of(directory: &Path) -> std::io::Result<PathBuf> {
     Ok(std::path::absolute(directory)?.with_file_name(""))
 }
 
-fn ensure_holds_no_chain(home: &Home) -> anyhow::Result<()> {
+fn ensure_holds_no_chain(home: &ChainHome) -> anyhow::Result<()> {
     ensure!(
         !home.join("nodes").exists()
             && !home.join("registry").exists()
-            && members::of(home).is_empty(),
+            && members::of_home(home).is_empty(),
         "{0} already holds a chain. Try `axolotl restore --home {0}` first, which uses what survives there. To restart from the \
          snapshot anyway, stop that chain with `axolotl down` and choose another --home",
         home.quoted()

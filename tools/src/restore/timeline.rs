@@ -19,13 +19,13 @@ impl TimelineSelector {
     pub(super) fn number(self) -> Epoch {
         match self {
             Self::Number(number) => number,
-            Self::Full(id) => id.epoch,
+            Self::Full(id) => id.first_epoch,
         }
     }
 
     pub(super) fn matches(self, id: TimelineId) -> bool {
         match self {
-            Self::Number(number) => number == id.epoch,
+            Self::Number(number) => number == id.first_epoch,
             Self::Full(named_id) => named_id == id,
         }
     }
@@ -64,7 +64,13 @@ pub(super) fn timeline_of(copy: &ChainEndSummary) -> TimelineId {
 /// whose last block has the later timestamp then wins, because the operator kept running that one.
 pub(super) fn latest<'a>(copies: impl Iterator<Item = &'a ChainEndSummary>) -> Option<TimelineId> {
     copies
-        .max_by_key(|copy| (timeline_of(copy).epoch, copy.timestamp, timeline_of(copy)))
+        .max_by_key(|copy| {
+            (
+                timeline_of(copy).first_epoch,
+                copy.timestamp,
+                timeline_of(copy),
+            )
+        })
         .map(timeline_of)
 }
 

@@ -9,22 +9,22 @@ use axolotl_service::{
     rpc_access::{AllowedMethods, unknown_methods},
     user_file::value::list,
 };
-use axolotl_settings::{Finding, Problem, Source, Values};
+use axolotl_settings::{SettingFinding, SettingProblem, SettingSource, Values};
 
 /// Returns a warning for each entry that has no effect in the settings of the given roles.
-pub(crate) fn ineffective(roles: &[&Values]) -> Vec<Finding> {
+pub(crate) fn ineffective(roles: &[&Values]) -> Vec<SettingFinding> {
     let mut findings = Vec::new();
     for (name, value) in roles.iter().copied().flatten() {
         // An implied value follows from another setting, which gets the warning instead.
-        if matches!(value.source, Source::Implied(_)) {
+        if matches!(value.source, SettingSource::Implied(_)) {
             continue;
         }
 
         for why in entry_warnings(name, &value.text) {
-            let finding = Finding {
-                name: name.clone(),
+            let finding = SettingFinding {
+                setting_name: name.clone(),
                 source: value.source.clone(),
-                problem: Problem::Entry { why },
+                problem: SettingProblem::Entry { why },
                 is_fatal: false,
             };
             if !findings.contains(&finding) {

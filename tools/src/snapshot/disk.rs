@@ -91,7 +91,7 @@ pub(crate) async fn inspect(path: &Path, password: &KeyPasswordArgs) -> anyhow::
         return Ok(DiskState {
             identity: DataDir::identity(path)?,
             held_blocks: holdings,
-            genesis_height: genesis.origin,
+            genesis_height: genesis.origin_height,
             is_running: true,
             considers_itself_fit_to_vote: !is_unfit,
             consensus_log: None,
@@ -101,10 +101,10 @@ pub(crate) async fn inspect(path: &Path, password: &KeyPasswordArgs) -> anyhow::
     }
 
     let StoppedNode {
-        directory,
+        data_dir: directory,
         chain,
-        previous,
-        startup,
+        previous_run: previous,
+        startup_decision: startup,
     } = StoppedNode::open(path, password)?;
     let head = chain.head();
     let lost_votes_evidence = startup.log_losses.lost_votes.map(|lost| lost.evidence);

@@ -12,7 +12,7 @@ use anyhow::{Context, bail};
 use axolotl_chain::{DumpProgress, Head, StateDumpCounts, dump_state};
 use axolotl_client::{
     options::OutputArgs,
-    output::{self, Usage},
+    output::{self, UsageError},
     table,
 };
 use axolotl_files::{At, sync_dir};
@@ -48,7 +48,7 @@ pub(super) fn run(args: &DumpArgs) -> anyhow::Result<()> {
     ensure_absent(&args.file)?;
 
     let StoppedNode {
-        directory: dir,
+        data_dir: dir,
         chain,
         ..
     } = StoppedNode::open(&args.data_dir, &args.password)?;
@@ -81,10 +81,10 @@ pub(super) fn run(args: &DumpArgs) -> anyhow::Result<()> {
     print(args, &chain.head(), contents)
 }
 
-fn ensure_absent(file: &Path) -> Result<(), Usage> {
+fn ensure_absent(file: &Path) -> Result<(), UsageError> {
     if file.symlink_metadata().is_ok() {
         let why = "it already exists; specify a new file";
-        return Err(Usage(format!("{}: {why}", file.display())));
+        return Err(UsageError(format!("{}: {why}", file.display())));
     }
     Ok(())
 }
@@ -169,7 +169,7 @@ fn print(args: &DumpArgs, head: &Head, contents: StateDumpCounts) -> anyhow::Res
         }));
     }
 
-    output::print(&table::facts(&[
+    output::print(&table::key_value_lines(&[
         ("Dump", format!("{} is written", args.file.display())),
         ("Block", format!("{} {}", head.height(), head.hash)),
         ("State root", head.header.state_root.to_string()),

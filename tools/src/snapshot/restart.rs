@@ -12,7 +12,7 @@ use anyhow::{Context, bail, ensure};
 use axolotl_chain::{Chain, GenesisState, RecordActivation};
 use axolotl_client::{
     options::OutputArgs,
-    output::{self, Usage},
+    output::{self, UsageError},
     table,
     wallet::store::create_exclusive,
 };
@@ -29,10 +29,10 @@ use axolotl_common::{
 };
 use axolotl_genesis::read_validator;
 use axolotl_ledger::ChainSpec;
-use axolotl_registry::signing::AuthorityKey;
+use axolotl_registry::signing::AuthorityKeyLocation;
 use axolotl_registry_server::config::SigningArgs;
 use axolotl_service::user_file;
-use axolotl_storage::{Access, DataDir};
+use axolotl_storage::{DataDir, DiskAccess};
 use clap::{Args, Subcommand};
 use serde_json::json;
 
@@ -142,7 +142,7 @@ fn open(path: &Path, password: &KeyPasswordArgs) -> anyhow::Result<(DataDir, Cha
     })?;
 
     let accounts = GenesisState::File(dir.genesis_path());
-    let chain = open_chain(path, chain_spec_of(&head)?, accounts, Access::ReadWrite)?;
+    let chain = open_chain(path, chain_spec_of(&head)?, accounts, DiskAccess::ReadWrite)?;
     Ok((dir, chain))
 }
 
@@ -163,7 +163,7 @@ pub(crate) fn read_json<T: serde::de::DeserializeOwned>(path: &Path) -> anyhow::
 }
 
 /// Reads a file that `owner endorse` or `revoke` wrote.
-pub(crate) fn read_signed(file: &Path) -> anyhow::Result<EndorsementRequest> {
+pub(crate) fn read_endorsement_request(file: &Path) -> anyhow::Result<EndorsementRequest> {
     read_json(file)
         .context("expected a file that `axolotl owner endorse --out` or `revoke --out` wrote")
 }
@@ -176,12 +176,12 @@ pub(crate) fn read_chain(path: &Path, password: &KeyPasswordArgs) -> anyhow::Res
 }
 
 /// Fails unless the operator accepted the loss of the blocks above `base`.
-pub(crate) fn confirm_loss(is_accepted: bool, base: Height) -> Result<(), Usage> {
+pub(crate) fn confirm_loss(is_accepted: bool, base: Height) -> Result<(), UsageError> {
     if is_accepted {
         return Ok(());
     }
 
-    Err(Usage(format!(
+    Err(UsageError(format!(
         "the chain would continue above block {base}, and every later block would be permanently lost; \
          if that is what you want, add --accept-data-loss"
     )))
@@ -205,24 +205,24 @@ pub(crate) fn check_authority(
 }
 
 /// The operator's choices for a restart.
-pub(crate) struct Restart {
-    pub(crate) validators: Vec<Member>,
+pub(crate) struct RestartChoices {
+    pub(crate) new_validators: Vec<Member>,
     pub(crate) endorsements: Vec<Endorsement>,
-    pub(crate) epoch: Option<u64>,
+    pub(crate) new_epoch: Option<u64>,
     pub(crate) appointment: Option<Appointment>,
 }
 
-impl Restart {
+impl RestartChoices {
     /// Signs the record that continues `chain` above its head.
     pub(crate) async fn sign(
         self,
         chain: &Chain,
-        key: &AuthorityKey,
+        key: &AuthorityKeyLocation,
     ) -> anyhow::Result<SignedRecord> {
         let head = chain.head();
         let base = (head.height(), Hash(head.hash.0));
-        let mut record = restart_record(&head.validators, base, self.validators);
-        if let Some(number) = self.epoch {
+        let mut record = restart_record(&head.validators, base, self.new_validators);
+        if let Some(number) = self.new_epoch {
             record.number = Epoch(number);
         }
 
@@ -264,8 +264,8 @@ impl Restart {
         let form = SignatureForm::short_if(chain.params()?.newest().authority_signs_short_form);
         let message = record.signable(&chain.spec().chain).bytes(form);
         let signature = match key {
-            AuthorityKey::Here(key) => key.sign(&message),
-            AuthorityKey::Outside(command) => command.sign(&message).await?,
+            AuthorityKeyLocation::Here(key) => key.sign(&message),
+            AuthorityKeyLocation::Outside(command) => command.sign(&message).await?,
         };
         Ok(SignedRecord {
             appointment: self.appointment.map(Box::new),
@@ -317,32 +317,32 @@ pub(crate) fn activate(
 async fn sign(args: &SignArgs) -> anyhow::Result<()> {
     let (key, key_source) = match (&args.authority_key, args.signing.command()) {
         (Some(file), _) => (
-            AuthorityKey::Here(read_key(file)?),
+            AuthorityKeyLocation::Here(read_key(file)?),
             file.display().to_string(),
         ),
         (None, Some(command)) => (
-            AuthorityKey::Outside(command),
+            AuthorityKeyLocation::Outside(command),
             "AUTHORITY_PUBLIC_KEY".to_owned(),
         ),
-        (None, None) => bail!(Usage(
+        (None, None) => bail!(UsageError(
             "specify --authority-key, or --authority-command and --authority-public-key".to_owned()
         )),
     };
 
-    let read_endorsement = |file: &PathBuf| match read_signed(file)? {
+    let read_endorsement = |file: &PathBuf| match read_endorsement_request(file)? {
         EndorsementRequest::Endorse(endorsement) => Ok(endorsement),
         EndorsementRequest::Revoke(_) => {
             bail!("{}: a revocation, not an endorsement", file.display())
         }
     };
-    let restart = Restart {
-        validators: args.validators.clone(),
+    let restart = RestartChoices {
+        new_validators: args.validators.clone(),
         endorsements: args
             .endorsements
             .iter()
             .map(read_endorsement)
             .collect::<anyhow::Result<_>>()?,
-        epoch: args.epoch,
+        new_epoch: args.epoch,
         appointment: args.appointment.as_deref().map(read_json).transpose()?,
     };
 
@@ -360,7 +360,7 @@ async fn sign(args: &SignArgs) -> anyhow::Result<()> {
         restart.appointment.as_ref(),
     )
     .context(key_source)?;
-    old_site::ensure_only(spec.chain.genesis_hash, &args.old_node, &[], None).await?;
+    old_site::ensure_no_survivors(spec.chain.genesis_hash, &args.old_node, &[], None).await?;
     old_site::warn_if_unnamed(&args.old_node);
 
     let signed = restart.sign(&chain, &key).await?;
@@ -395,7 +395,7 @@ async fn sign(args: &SignArgs) -> anyhow::Result<()> {
         (0, _) => owners,
         _ => format!("{holders}; {owners}"),
     };
-    output::print(&table::facts(&[
+    output::print(&table::key_value_lines(&[
         ("Record", args.file.display().to_string()),
         (
             "Continues above block",
@@ -437,7 +437,7 @@ fn apply(args: &ApplyArgs) -> anyhow::Result<()> {
     } else {
         "not a validator: the record does not name its key and volume"
     };
-    output::print(&table::facts(&[
+    output::print(&table::key_value_lines(&[
         ("Data directory", args.data_dir.display().to_string()),
         ("Continues above block", record.base_height.to_string()),
         ("Epoch", record.number.to_string()),

@@ -17,8 +17,8 @@ use axolotl_common::{
     BlockRanges, Height, NodeId, registry_api::OldBlocksOfferResponse, tokens::Token,
 };
 use axolotl_files::At;
-use axolotl_service::http_client::Trust;
-use axolotl_settings::Sources;
+use axolotl_service::http_client::TlsTrust;
+use axolotl_settings::SettingSources;
 use axolotl_storage::DataDir;
 use clap::Args;
 use serde_json::json;
@@ -27,9 +27,9 @@ use tokio::task::spawn_blocking;
 use crate::{
     history::{
         self, HistoryReader,
-        snapshot::{SnapshotBlocks, file_stream},
+        snapshot::{SnapshotBlockReader, file_stream},
     },
-    locate::{ChainArgs, Purpose},
+    locate::{ChainArgs, ChainSearchPurpose},
 };
 
 /// Arguments of `axolotl snapshot serve`.
@@ -52,16 +52,16 @@ pub struct ServeArgs {
 impl ServeArgs {
     /// Returns a client that uses the reader token if both it and a registry are given, and an
     /// operator's rights otherwise.
-    fn registry(&self, sources: &Sources) -> anyhow::Result<RegistryClient> {
+    fn registry(&self, sources: &SettingSources) -> anyhow::Result<RegistryClient> {
         let Some((token, urls)) = self.reader_token.as_ref().zip(self.chain.registry.named())
         else {
             return self
                 .chain
-                .operator(&self.chain.find(sources, Purpose::Operate)?);
+                .operator(&self.chain.find(sources, ChainSearchPurpose::Operate)?);
         };
 
-        let trust = token.ca().map_or(Trust::System, |ca| {
-            Trust::Registry(Arc::new(move || Some(ca)))
+        let trust = token.ca().map_or(TlsTrust::System, |ca| {
+            TlsTrust::Registry(Arc::new(move || Some(ca)))
         });
         RegistryClient::new(urls.parse()?, trust, Some(token.reveal().parse()?))
     }
@@ -72,13 +72,13 @@ impl ServeArgs {
 /// # Errors
 /// When the path holds none of the blocks that the chain lacks, or belongs to another chain, or
 /// when the registry refuses or is unreachable.
-pub(super) async fn run(args: ServeArgs, sources: &Sources) -> anyhow::Result<()> {
+pub(super) async fn run(args: ServeArgs, sources: &SettingSources) -> anyhow::Result<()> {
     let path = &args.path;
     let registry = args.registry(sources)?;
     path.metadata().at("open", path)?;
 
     let reader = HistoryReader::new(&registry, args.managed.clone());
-    let work = reader.ask().await?;
+    let work = reader.query_missing_blocks().await?;
 
     let mut served = BlockRanges::default();
     let mut missing = work.missing_blocks.clone();
@@ -131,7 +131,7 @@ async fn open_history(
     }
 
     let older_block_count = File::open(&path).ok().and_then(older_blocks_in);
-    let stream = file_stream(path, history::spec(registry).await?);
+    let stream = file_stream(path, history::fetch_chain_spec(registry).await?);
 
     // A snapshot lists its blocks from newest to oldest, and its last record counts them. Given
     // that count, the first batch shows the whole range. Otherwise the entire file must be read.
@@ -152,7 +152,7 @@ async fn open_history(
             Err(error) => output::note(&format!("warning: {error}; using its {held_blocks}")),
             Ok(()) => {}
         }
-        Ok(SnapshotBlocks::new(stream, held_blocks))
+        Ok(SnapshotBlockReader::new(stream, held_blocks))
     };
     Ok(Box::new(spawn_blocking(find_held_blocks).await??))
 }

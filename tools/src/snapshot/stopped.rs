@@ -8,7 +8,7 @@ use axolotl_chain::{Chain, GenesisState, RawBlock, rewind_chain};
 use axolotl_client::output;
 use axolotl_consensus::{StartupAction, StartupDecision};
 use axolotl_engine::engine::{PreviousRunState, repair_from_log};
-use axolotl_storage::{Access, ConsensusLog, DataDir, DataDirError};
+use axolotl_storage::{ConsensusLog, DataDir, DataDirError, DiskAccess};
 
 use super::{chain_spec_of, open_chain};
 use crate::keys::KeyPasswordArgs;
@@ -28,12 +28,12 @@ pub(super) struct NodeIsRunning {
 /// A data directory as its node would find it at startup, after the repairs that need no peer.
 pub(crate) struct StoppedNode {
     /// The data directory, which stays locked while this value lives.
-    pub(crate) directory: DataDir,
+    pub(crate) data_dir: DataDir,
     /// The chain, up to the last block that can be read.
     pub(crate) chain: Chain,
-    pub(crate) previous: PreviousRunState,
+    pub(crate) previous_run: PreviousRunState,
     /// What the node would decide at startup, after the repairs.
-    pub(crate) startup: StartupDecision,
+    pub(crate) startup_decision: StartupDecision,
 }
 
 impl StoppedNode {
@@ -50,7 +50,7 @@ impl StoppedNode {
             path,
             chain_spec_of(&genesis)?,
             accounts.clone(),
-            Access::ReadOnly,
+            DiskAccess::ReadOnly,
         )?;
 
         repair_from_log(&chain, &directory.consensus_dir())?;
@@ -76,10 +76,10 @@ impl StoppedNode {
         // Close the chain to checkpoint its head, because an export reads the last checkpoint.
         chain.close()?;
         Ok(Self {
-            directory,
+            data_dir: directory,
             chain,
-            previous,
-            startup,
+            previous_run: previous,
+            startup_decision: startup,
         })
     }
 }

@@ -64,7 +64,7 @@ impl Workdir {
             &self.path(node),
             spec,
             GenesisState::File(genesis),
-            Access::ReadWrite,
+            DiskAccess::ReadWrite,
         )
         .unwrap()
     }
@@ -163,7 +163,7 @@ fn a_dump_overwrites_nothing_and_leaves_no_partial_output() {
     assert!(place.path("state").exists() && !place.path("state.tmp").exists());
     assert!(DataDir::open(&place.path("node")).unwrap().was_stopped());
     let error = dump_with(None).unwrap_err();
-    assert!(error.is::<Usage>(), "{error:?}");
+    assert!(error.is::<UsageError>(), "{error:?}");
 }
 
 #[test]
@@ -250,7 +250,7 @@ fn a_lost_chain_is_continued_by_a_new_validator() {
         })))
     };
     let error = sign(false).unwrap_err();
-    assert!(error.is::<Usage>(), "{error:?}");
+    assert!(error.is::<UsageError>(), "{error:?}");
     sign(true).unwrap();
     let apply = || {
         restart(RestartCommand::Apply(ApplyArgs {
@@ -310,11 +310,11 @@ fn a_lost_chain_is_continued_by_a_new_validator() {
 }
 
 #[test]
-fn a_snapshot_holds_every_block_above_the_origin() {
+fn a_snapshot_holds_every_block_after_the_genesis_even_if_the_genesis_height_is_above_0() {
     for origin in [Origin::ZERO, HIGH_ORIGIN] {
         let place = Workdir::above(origin, 5);
         let genesis = outline::GenesisOutline::read(&place.path("genesis.json"));
-        assert_eq!(genesis.unwrap().origin, origin);
+        assert_eq!(genesis.unwrap().origin_height, origin);
         place.export("file").unwrap();
         place.verify("file").unwrap();
         place.import("file", "copy").unwrap();
@@ -325,5 +325,5 @@ fn a_snapshot_holds_every_block_above_the_origin() {
 }
 
 fn run_alone(args: SnapshotArgs) -> anyhow::Result<ExitCode> {
-    run(args, &Sources::default())
+    run(args, &SettingSources::default())
 }

@@ -7,11 +7,11 @@ use std::{
 };
 
 use axolotl_client::{
-    http::{ask_here, cause, client_of},
+    http::{client_with_token, describe_error, get_local},
     registry::{RegistryClient, RegistryRefusal},
 };
 use axolotl_common::registry_api::Notice;
-use axolotl_service::{http_client::Trust, url_secrets};
+use axolotl_service::{http_client::TlsTrust, url_secrets};
 use reqwest::{Client, Response, StatusCode, Url};
 use serde::{Deserialize, Serialize};
 use tokio::net::lookup_host;
@@ -75,7 +75,7 @@ impl GatewayStatus {
     pub(crate) async fn of(
         registry: &RegistryClient,
         is_in_compose: bool,
-        trust: Trust,
+        trust: TlsTrust,
         timeout: Duration,
     ) -> anyhow::Result<Option<Self>> {
         let settings = match registry.fetch("/dashboard/settings.json").await {
@@ -130,8 +130,8 @@ impl GatewayStatus {
         path: &str,
         timeout: Duration,
     ) -> anyhow::Result<Self> {
-        let http = client_of(Trust::Everybody, None, timeout)?;
-        let (url, response) = ask_here(&http, address, path).await;
+        let http = client_with_token(TlsTrust::Everybody, None, timeout)?;
+        let (url, response) = get_local(&http, address, path).await;
 
         // Earlier releases have only the ordinary probe.
         let is_path_unknown =
@@ -143,9 +143,9 @@ impl GatewayStatus {
     }
 
     /// Probes a gateway, and verifies its certificate as a client would.
-    pub(crate) async fn at(url: &str, trust: Trust, timeout: Duration) -> anyhow::Result<Self> {
+    pub(crate) async fn at(url: &str, trust: TlsTrust, timeout: Duration) -> anyhow::Result<Self> {
         let url = url.trim_end_matches('/');
-        let http = client_of(trust, None, timeout)?;
+        let http = client_with_token(trust, None, timeout)?;
         let request = http.get(format!("{url}{READINESS_PATH}"));
         Ok(Self::new(&http, url, request.send().await).await)
     }
@@ -171,7 +171,7 @@ impl GatewayStatus {
                 GatewayState::Unreachable,
                 Some(
                     axolotl_service::http_client::diagnose(&error)
-                        .unwrap_or_else(|| cause(&error.without_url())),
+                        .unwrap_or_else(|| describe_error(&error.without_url())),
                 ),
             ),
         };

@@ -4,32 +4,32 @@ use std::{process::ExitCode, time::SystemTime};
 
 use axolotl_client::output;
 use axolotl_common::registry_api::HealthCondition;
-use axolotl_settings::Sources;
+use axolotl_settings::SettingSources;
 use serde_json::json;
 
 use super::{StatusArgs, conclude};
 use crate::{
-    locate::Target,
+    locate::LocatedChain,
     status::member_survey::{self, MemberSurvey, OwnEndpoints},
 };
 
 /// Shows the member's view, if flags or settings name its endpoints. Otherwise returns `None`.
 pub(super) async fn run_if_named(
     args: &StatusArgs,
-    sources: &Sources,
+    sources: &SettingSources,
 ) -> anyhow::Result<Option<ExitCode>> {
     let mut endpoints = match OwnEndpoints::in_settings(&args.chain, sources) {
         Some(endpoints) => endpoints,
         None if args.node.is_empty() => return Ok(None),
         None => OwnEndpoints {
-            nodes: Vec::new(),
-            gateway: None,
+            node_urls: Vec::new(),
+            gateway_url: None,
         },
     };
     if !args.node.is_empty() {
-        endpoints.nodes.clone_from(&args.node);
+        endpoints.node_urls.clone_from(&args.node);
     }
-    endpoints.gateway = args.gateway.clone().or(endpoints.gateway);
+    endpoints.gateway_url = args.gateway.clone().or(endpoints.gateway_url);
 
     let survey = endpoints.ask(&args.chain, sources, args.timeout).await?;
     let code = show(&survey, args)?;
@@ -40,14 +40,14 @@ pub(super) async fn run_if_named(
 /// Shows the view of this machine's node, as a fallback when no registry has answered. Returns
 /// `None` unless the node belongs to a member or is a follower.
 pub(super) async fn run_instead_of(
-    target: &Target,
+    target: &LocatedChain,
     args: &StatusArgs,
-    sources: &Sources,
+    sources: &SettingSources,
 ) -> anyhow::Result<Option<ExitCode>> {
-    let Some(mut endpoints) = OwnEndpoints::instead_of(target, &args.chain, sources) else {
+    let Some(mut endpoints) = OwnEndpoints::fallback_for(target, &args.chain, sources) else {
         return Ok(None);
     };
-    endpoints.gateway.clone_from(&args.gateway);
+    endpoints.gateway_url.clone_from(&args.gateway);
 
     // Ignore a failure: the user did not ask for this fallback, so the caller reports the
     // registry's error instead.

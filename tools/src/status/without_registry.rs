@@ -4,24 +4,24 @@ use anyhow::anyhow;
 use axolotl_client::options::{EndpointArgs, RpcTokenArgs};
 use axolotl_common::registry_api::NodeSelfStatus;
 use axolotl_service::registry_urls;
-use axolotl_settings::{Role, Sources};
+use axolotl_settings::{Role, SettingSources};
 use reqwest::Url;
 use serde_json::json;
 use tokio::{task::JoinSet, time::timeout};
 
 use super::StatusArgs;
 use crate::{
-    local::{home::Home, members},
-    locate::{self, Target},
+    local::{home::ChainHome, members},
+    locate::{self, LocatedChain},
 };
 
 /// Extends the error of an unreachable registry with what the chain's home directory shows, and
 /// with whether a node behind the gateway still receives blocks.
 pub(super) async fn explain(
     error: anyhow::Error,
-    target: &Target,
+    target: &LocatedChain,
     args: &StatusArgs,
-    sources: &Sources,
+    sources: &SettingSources,
 ) -> anyhow::Error {
     let error = match home_of(target).filter(awaits_restart) {
         // Keep only the error's first line: the others advise starting a chain.
@@ -51,8 +51,8 @@ pub(super) async fn explain(
 
 /// Prefixes the error with a note if the home's disk is full, since no other remedy works until
 /// there is space.
-pub(super) fn with_full_disk(error: anyhow::Error, target: &Target) -> anyhow::Error {
-    match home_of(target).filter(Home::is_full) {
+pub(super) fn with_full_disk(error: anyhow::Error, target: &LocatedChain) -> anyhow::Error {
+    match home_of(target).filter(ChainHome::is_full) {
         Some(home) => anyhow!(
             "the disk of {} is full; free some space or enlarge it, and keep the nodes' data\n{error:#}",
             home.path().display()
@@ -61,24 +61,24 @@ pub(super) fn with_full_disk(error: anyhow::Error, target: &Target) -> anyhow::E
     }
 }
 
-fn home_of(target: &Target) -> Option<Home> {
+fn home_of(target: &LocatedChain) -> Option<ChainHome> {
     match target {
-        Target::Local(chain) => Home::of_registry(chain.data_dir()?),
-        Target::Url { .. } => None,
+        LocatedChain::Local(chain) => ChainHome::of_registry(chain.data_dir()?),
+        LocatedChain::Url { .. } => None,
     }
 }
 
 /// Returns whether the registry has exited while its supervisor still runs.
-fn awaits_restart(home: &Home) -> bool {
+fn awaits_restart(home: &ChainHome) -> bool {
     let runs = |role| members::find(home, role).is_some();
-    runs(members::Role::Supervisor) && !runs(members::Role::Registry)
+    runs(members::ProcessRole::Supervisor) && !runs(members::ProcessRole::Registry)
 }
 
 /// Asks all candidate gateways at once for the status of a node, and returns the first answer.
 async fn ask_gateway(
-    target: &Target,
+    target: &LocatedChain,
     args: &StatusArgs,
-    sources: &Sources,
+    sources: &SettingSources,
 ) -> Option<NodeSelfStatus> {
     let setting = |name| sources.get(Role::Client, name).map(|value| value.text);
     let endpoint = EndpointArgs {
@@ -88,12 +88,14 @@ async fn ask_gateway(
         },
     };
     let gateways = match (args.gateway.clone(), target) {
-        (Some(url), _) => vec![Target::Url { url }],
-        (None, Target::Local(_)) => Vec::new(),
-        (None, Target::Url { url: replicas }) => gateway_urls(&setting("AXOLOTL_RPC")?, replicas)
-            .into_iter()
-            .map(|url| Target::Url { url })
-            .collect(),
+        (Some(url), _) => vec![LocatedChain::Url { url }],
+        (None, LocatedChain::Local(_)) => Vec::new(),
+        (None, LocatedChain::Url { url: replicas }) => {
+            gateway_urls(&setting("AXOLOTL_RPC")?, replicas)
+                .into_iter()
+                .map(|url| LocatedChain::Url { url })
+                .collect()
+        }
     };
 
     // Without a gateway URL, the target itself has to lead to its gateway.

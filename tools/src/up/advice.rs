@@ -3,10 +3,10 @@
 
 use axolotl_common::registry_api::Notice;
 
-use crate::local::home::Home;
+use crate::local::home::ChainHome;
 
 /// Returns the remedy for a warning that waiting will not resolve.
-pub(super) fn for_obstacle(home: &Home, warning: &Notice) -> Option<String> {
+pub(super) fn for_obstacle(home: &ChainHome, warning: &Notice) -> Option<String> {
     let path = home.quoted();
     match warning.code.as_str() {
         "orphaned_data" | "foreign_genesis" => Some(format!(
@@ -21,7 +21,7 @@ pub(super) fn for_obstacle(home: &Home, warning: &Notice) -> Option<String> {
 }
 
 /// Returns the command that a restored registry waits for.
-pub(super) fn take_over(home: &Home) -> String {
+pub(super) fn take_over(home: &ChainHome) -> String {
     format!(
         "For this home:\n  axolotl registry take-over --data-dir {}/registry",
         home.quoted()
@@ -29,7 +29,7 @@ pub(super) fn take_over(home: &Home) -> String {
 }
 
 /// Returns the options for a home that has node data and no registry.
-pub(super) fn lost_registry(home: &Home) -> String {
+pub(super) fn lost_registry(home: &ChainHome) -> String {
     let path = home.quoted();
     let node = home.nodes_with_chain().into_iter().next();
     let node = node.map_or("NODE".to_owned(), |label| label.to_string());
@@ -46,7 +46,7 @@ To delete the chain and all its data instead:
 }
 
 /// Returns the options for a chain without a quorum.
-pub(super) fn lost_quorum(home: &Home) -> String {
+pub(super) fn lost_quorum(home: &ChainHome) -> String {
     format!(
         "Stop it, fix what {0}/nodes/*/log/node.log reports or put missing data directories back, and start it:
   axolotl down --home {0}

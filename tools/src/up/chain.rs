@@ -10,25 +10,28 @@ use axolotl_common::{
 use axolotl_settings::Role;
 use serde_json::{Value, json};
 
-use super::{Startup, ready::progress};
+use super::{StartupOptions, ready::progress};
 use crate::status::spares_ready;
 
 /// A chain that takes transactions.
 #[derive(Debug)]
-pub(super) struct Chain {
+pub(super) struct ReadyChain {
     pub(super) registry_url: String,
     /// URL of the gateway.
     pub(super) gateway_url: String,
     pub(super) status: StatusResponse,
     /// Whether this command started any process or container.
     pub(super) has_started_anything: bool,
-    pub(super) startup_time: Duration,
+    pub(super) startup_duration: Duration,
 }
 
-impl Chain {
+impl ReadyChain {
     /// Prints the chain in the format that `args` ask for. `location_row` says where it runs.
-    pub(super) fn print(&self, args: &Startup, location_row: &str) -> anyhow::Result<()> {
-        let has_history_url = args.plan.text(Role::Gateway, "HISTORY_URL").is_some();
+    pub(super) fn print(&self, args: &StartupOptions, location_row: &str) -> anyhow::Result<()> {
+        let has_history_url = args
+            .role_settings
+            .text(Role::Gateway, "HISTORY_URL")
+            .is_some();
         let lacks_earlier_blocks = !has_history_url && !self.status.genesis_height.is_zero();
 
         // A restore gets no such note, because it also takes settings from its backup.
@@ -42,7 +45,7 @@ impl Chain {
 
         if args.output.json {
             output::print_json(&self.document())
-        } else if args.silent {
+        } else if args.is_silent {
             Ok(())
         } else {
             output::print(&self.summary(location_row, args.template().is_some()))
@@ -73,7 +76,7 @@ impl Chain {
             "nodes": nodes.collect::<Vec<_>>(),
             "accounts": accounts,
             "started": self.has_started_anything,
-            "took_ms": u64::try_from(self.startup_time.as_millis()).unwrap_or(u64::MAX),
+            "took_ms": u64::try_from(self.startup_duration.as_millis()).unwrap_or(u64::MAX),
         })
     }
 
@@ -83,7 +86,7 @@ impl Chain {
         let headline = if self.has_started_anything {
             format!(
                 "Ready after {:.1} s: {progress}.",
-                self.startup_time.as_secs_f64()
+                self.startup_duration.as_secs_f64()
             )
         } else {
             format!("Already running, nothing was changed: {progress}.")

@@ -4,10 +4,12 @@ use std::path::Path;
 
 use axolotl_genesis::read_template;
 use axolotl_service::rpc_access::AllowedMethods;
-use axolotl_settings::{Faults, Plan, Role, Source, Value, marks::Input};
+use axolotl_settings::{
+    ConfigurationFaults, Role, SettingSource, SettingValue, SettingsPlan, marks::InputFileMark,
+};
 
 use super::{docker, services, start::DEFAULT_NODES};
-use crate::{local::SiteArgs, settings::Settings};
+use crate::{local::SiteArgs, settings::ProcessSettings};
 
 /// The setting that names the genesis template.
 pub(super) const TEMPLATE: &str = "GENESIS_TEMPLATE_FILE";
@@ -15,12 +17,12 @@ pub(super) const TEMPLATE: &str = "GENESIS_TEMPLATE_FILE";
 /// Returns the faults that would keep a chain from starting, except those of its genesis template.
 /// `nodes` is the value of `--nodes`.
 pub(crate) fn faults(
-    settings: &Settings,
+    settings: &ProcessSettings,
     site: &SiteArgs,
-    plan: &Plan,
+    plan: &SettingsPlan,
     nodes: Option<u8>,
 ) -> anyhow::Result<Vec<String>> {
-    let mut faults = Faults::default();
+    let mut faults = ConfigurationFaults::default();
 
     // A port comes from its setting, or else from the last start, or else from the default.
     let port = |name, saved: Option<u16>, default| {
@@ -51,11 +53,15 @@ pub(crate) fn faults(
     for role in [Role::Launcher].into_iter().chain(Role::SERVICES) {
         let mut values = plan.of(role).clone();
         values.remove(TEMPLATE);
-        let implied = |text: String| Value::new(text, Source::Implied("the launcher"));
+        let implied =
+            |text: String| SettingValue::new(text, SettingSource::Implied("the launcher"));
         match (role, nodes.map(usize::from)) {
             (Role::Registry, nodes) if !site.docker => {
                 let home = site.home()?;
-                let nodes = home.validators().or(nodes).unwrap_or(DEFAULT_NODES);
+                let nodes = home
+                    .initial_validator_count()
+                    .or(nodes)
+                    .unwrap_or(DEFAULT_NODES);
                 for (name, text) in services::implied_registry_settings(
                     &home,
                     plan,
@@ -83,7 +89,7 @@ pub(crate) fn faults(
         let path = site.home()?.join(&value.text);
         // The registry usually creates such a file if it is missing, but Compose has to mount it.
         if site.docker
-            && settings.sources.catalogue.mark(name) == Some(Input::OrCreated)
+            && settings.sources.catalogue.mark(name) == Some(InputFileMark::OrCreated)
             && !path.exists()
         {
             faults.invalid(
@@ -97,11 +103,11 @@ pub(crate) fn faults(
 }
 
 /// Checks that nodes answer the call by which the gateway finds them.
-pub(crate) fn check_methods(plan: &Plan, faults: &mut Faults) {
+pub(crate) fn check_methods(plan: &SettingsPlan, faults: &mut ConfigurationFaults) {
     if let Some(text) = plan.text(Role::Node, "RPC_METHODS")
         && text
             .parse::<AllowedMethods>()
-            .is_ok_and(|methods| !methods.allow("axolotl_status"))
+            .is_ok_and(|methods| !methods.allows("axolotl_status"))
     {
         faults.invalid(
             "RPC_METHODS",
@@ -112,7 +118,11 @@ pub(crate) fn check_methods(plan: &Plan, faults: &mut Faults) {
 }
 
 /// Checks the genesis template without starting anything.
-pub(crate) fn template(settings: &Settings, site: &SiteArgs, plan: &Plan) -> anyhow::Result<()> {
+pub(crate) fn template(
+    settings: &ProcessSettings,
+    site: &SiteArgs,
+    plan: &SettingsPlan,
+) -> anyhow::Result<()> {
     let Some(file) = plan.text(Role::Registry, TEMPLATE).map(Path::new) else {
         return Ok(());
     };

@@ -7,22 +7,22 @@ use anyhow::{Context, bail};
 use axolotl_common::{KeyPair, key_file};
 use axolotl_registry::signing::SigningCommand;
 use axolotl_service::{
-    password::{Password, of_keys},
+    password::{Password, read_key_password},
     user_file,
 };
 use axolotl_settings::Role;
 use zeroize::Zeroizing;
 
-use super::{Startup, staging::Staging};
+use super::{StartupOptions, staging::StagingDir};
 use crate::keys::KeyPasswordArgs;
 
 /// Returns the registry's `AUTHORITY_COMMAND`, if it has one, after checking that the command signs
 /// what the registry needs to start.
 pub(crate) async fn probe_authority_command(
-    args: &Startup,
+    args: &StartupOptions,
 ) -> anyhow::Result<Option<SigningCommand>> {
     let setting = |name| {
-        args.plan
+        args.role_settings
             .text(Role::Registry, name)
             .filter(|text| !text.is_empty())
     };
@@ -47,35 +47,37 @@ pub(crate) async fn probe_authority_command(
 }
 
 /// Returns the password with which the registry encrypts the authority key.
-pub(crate) fn key_password(args: &Startup) -> anyhow::Result<Option<Password>> {
-    Ok(of_keys(
-        args.plan
+pub(crate) fn key_password(args: &StartupOptions) -> anyhow::Result<Option<Password>> {
+    Ok(read_key_password(
+        args.role_settings
             .text(Role::Registry, "KEY_PASSWORD_FILE")
             .map(Path::new),
     )?)
 }
 
 /// Returns the password that the registry passes to its nodes.
-pub(crate) fn node_password(args: &Startup) -> KeyPasswordArgs {
+pub(crate) fn node_password(args: &StartupOptions) -> KeyPasswordArgs {
     KeyPasswordArgs {
         key_password_file: args
-            .plan
+            .role_settings
             .text(Role::Node, "KEY_PASSWORD_FILE")
             .map(PathBuf::from),
     }
 }
 
 /// Returns the file in which the staged registry will look for the authority key.
-pub(crate) fn key_path(args: &Startup, staging: &Staging) -> anyhow::Result<PathBuf> {
-    let configured_file = args.plan.text(Role::Registry, "AUTHORITY_KEY_FILE");
+pub(crate) fn key_path(args: &StartupOptions, staging: &StagingDir) -> anyhow::Result<PathBuf> {
+    let configured_file = args
+        .role_settings
+        .text(Role::Registry, "AUTHORITY_KEY_FILE");
     let home = args.site.home()?;
     Ok(configured_file.map_or_else(
-        || staging.registry().join("authority_key"),
+        || staging.registry_dir().join("authority_key"),
         |file| home.join(file),
     ))
 }
 
-pub(crate) fn read_authority_key(args: &Startup, file: &Path) -> anyhow::Result<KeyPair> {
+pub(crate) fn read_authority_key(args: &StartupOptions, file: &Path) -> anyhow::Result<KeyPair> {
     let name = || file.display().to_string();
     let text = Zeroizing::new(user_file::read(file).with_context(name)?);
     key_file::read(&text, key_password(args)?.as_deref().map(String::as_str)).with_context(name)

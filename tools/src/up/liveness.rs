@@ -19,7 +19,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(15);
 
 /// The outcome of a liveness probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Probe {
+pub(super) enum LivenessProbeOutcome {
     /// The process reacted, even if with an error or by shedding the connection.
     Responded,
     /// The process's port is closed.
@@ -30,25 +30,25 @@ pub(super) enum Probe {
 
 /// The recent history of one service.
 #[derive(Debug, Default)]
-pub(super) struct Liveness {
+pub(super) struct ServiceLiveness {
     /// The sum over consecutive failed probes: 1 for a closed port, and [`STARTUP_FACTOR`] for a
     /// timeout.
     failure_score: u32,
     /// The number of probes that the current process has answered.
-    responses: u32,
-    backoff: Duration,
+    answered_probes: u32,
+    restart_backoff: Duration,
 }
 
-impl Liveness {
+impl ServiceLiveness {
     /// Records a probe.
-    pub(super) fn record(&mut self, probe: Probe) {
+    pub(super) fn record(&mut self, probe: LivenessProbeOutcome) {
         self.failure_score = match probe {
-            Probe::Responded => 0,
-            Probe::NotListening => self.failure_score.saturating_add(1),
-            Probe::TimedOut => self.failure_score.saturating_add(STARTUP_FACTOR),
+            LivenessProbeOutcome::Responded => 0,
+            LivenessProbeOutcome::NotListening => self.failure_score.saturating_add(1),
+            LivenessProbeOutcome::TimedOut => self.failure_score.saturating_add(STARTUP_FACTOR),
         };
-        let responded = u32::from(probe == Probe::Responded);
-        self.responses = self.responses.saturating_add(responded);
+        let responded = u32::from(probe == LivenessProbeOutcome::Responded);
+        self.answered_probes = self.answered_probes.saturating_add(responded);
     }
 
     /// Returns whether the process should be killed.
@@ -58,15 +58,15 @@ impl Liveness {
 
     /// Records an exit or a failed start; returns the delay of the restart.
     pub(super) fn exited(&mut self) -> Duration {
-        let has_stayed_up = self.responses >= PROBES_PER_TIMEOUT;
+        let has_stayed_up = self.answered_probes >= PROBES_PER_TIMEOUT;
         let backoff = if has_stayed_up {
             MIN_BACKOFF
         } else {
-            (self.backoff * 2).clamp(MIN_BACKOFF, MAX_BACKOFF)
+            (self.restart_backoff * 2).clamp(MIN_BACKOFF, MAX_BACKOFF)
         };
 
         *self = Self {
-            backoff,
+            restart_backoff: backoff,
             ..Self::default()
         };
         backoff

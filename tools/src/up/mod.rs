@@ -34,22 +34,22 @@ use axolotl_service::{
     signals,
     telemetry::{self, LogFormat},
 };
-use axolotl_settings::{self as settings, Faults, Service, Sources, value};
+use axolotl_settings::{self as settings, ConfigurationFaults, Service, SettingSources, value};
 use clap::Args;
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
 pub use self::docker::images::{BuildImagesArgs, run as build_images};
-pub(crate) use self::startup::{Overrides, Startup};
-use self::{from_snapshot::FromSnapshotArgs, start::Started, startup::Starter};
+pub(crate) use self::startup::{RestoreStartOverrides, StartupOptions};
+use self::{from_snapshot::FromSnapshotArgs, start::StartedProcessChain, startup::StartingCommand};
 use crate::{
     local::{
         Environment, SiteArgs,
-        home::{Home, PIPED_TEMPLATE},
+        home::{ChainHome, PIPED_TEMPLATE},
         launch,
-        members::{self, Role},
+        members::{self, ProcessRole},
     },
-    settings::{Settings, report},
+    settings::{ProcessSettings, report},
 };
 
 /// Arguments of `axolotl up`.
@@ -104,7 +104,7 @@ pub struct UpArgs {
     #[arg(long, env = "MIN_NODES", hide = true)]
     min_nodes: Option<String>,
     /// Startup timeout. A template above 2 MiB adds 4 s for each MiB.
-    #[arg(long, default_value = "60s", value_parser = axolotl_client::options::time, value_name = "TIME")]
+    #[arg(long, default_value = "60s", value_parser = axolotl_client::options::parse_duration, value_name = "TIME")]
     timeout: Duration,
     #[command(flatten)]
     liveness: LivenessArgs,
@@ -128,7 +128,7 @@ impl Service for UpArgs {
     const ROLE: settings::Role = settings::Role::Launcher;
     type Config = Self;
 
-    fn validate(self, _: &Sources, _: &mut Faults) -> Option<Self> {
+    fn validate(self, _: &SettingSources, _: &mut ConfigurationFaults) -> Option<Self> {
         Some(self)
     }
 }
@@ -142,7 +142,7 @@ struct LivenessArgs {
 }
 
 fn liveness_timeout(text: &str) -> Result<Duration, &'static str> {
-    let timeout = axolotl_client::options::time(text)?;
+    let timeout = axolotl_client::options::parse_duration(text)?;
     if (1..=86_400).contains(&timeout.as_secs()) {
         Ok(timeout)
     } else {
@@ -199,15 +199,18 @@ pub struct PruneArgs {
 /// When the chain does not start; the message says what is in the way.
 pub async fn run(
     args: UpArgs,
-    mut settings: Settings,
+    mut settings: ProcessSettings,
     environment: Environment,
 ) -> anyhow::Result<ExitCode> {
-    let startup = Startup::of(args, &mut settings, environment)?;
+    let startup = StartupOptions::from_up_args(args, &mut settings, environment)?;
     Box::pin(launch(startup, &settings)).await
 }
 
 /// Does what [`run`] does once the settings are resolved.
-pub(crate) async fn launch(args: Startup, settings: &Settings) -> anyhow::Result<ExitCode> {
+pub(crate) async fn launch(
+    args: StartupOptions,
+    settings: &ProcessSettings,
+) -> anyhow::Result<ExitCode> {
     if args.site.docker {
         Box::pin(docker::start::run(&args, settings)).await?;
         return Ok(ExitCode::SUCCESS);
@@ -216,19 +219,19 @@ pub(crate) async fn launch(args: Startup, settings: &Settings) -> anyhow::Result
     let home = args.site.home()?;
     // A restart from a snapshot has already recorded its number of validators in the home.
     let restored_validators = home
-        .validators()
-        .filter(|_| args.starter == Starter::FromSnapshot);
+        .initial_validator_count()
+        .filter(|_| args.starting_command == StartingCommand::FromSnapshot);
     let nodes = args
-        .nodes
+        .validator_count
         .or(restored_validators.and_then(|count| count.try_into().ok()));
     report(
-        &args.plan.findings,
-        check::faults(settings, &args.site, &args.plan, nodes)?,
+        &args.role_settings.findings,
+        check::faults(settings, &args.site, &args.role_settings, nodes)?,
     )?;
 
     let values = settings::Role::SERVICES
         .into_iter()
-        .flat_map(|role| args.plan.of(role).values());
+        .flat_map(|role| args.role_settings.of(role).values());
     launch::withhold_descriptors(values.map(|value| value.text.as_str()));
 
     let mut interrupt = signal(SignalKind::interrupt())?;
@@ -263,7 +266,7 @@ pub(crate) async fn launch(args: Startup, settings: &Settings) -> anyhow::Result
         .chain
         .print(&args, &format!("Data, logs  {}", home.path().display()))?;
     if started.description.detached {
-        if !args.detach {
+        if !args.is_detached {
             output::note(
                 "This chain was started with --detach and keeps running; `axolotl down` stops it.",
             );
@@ -280,17 +283,21 @@ pub(crate) async fn launch(args: Startup, settings: &Settings) -> anyhow::Result
     Ok(ExitCode::SUCCESS)
 }
 
-async fn stop_quietly(home: &Home, args: &Startup) -> anyhow::Result<()> {
+async fn stop_quietly(home: &ChainHome, args: &StartupOptions) -> anyhow::Result<()> {
     let _lock = home.lock("stop")?;
-    stop::stop(home, args.silent || args.output.json)
+    stop::stop(home, args.is_silent || args.output.json)
         .await
         .map(drop)
 }
 
 /// Shows the live table, and replaces a lost supervisor, until another command stops the chain.
-async fn watch_in_foreground(home: &Home, args: &Startup, started: &Started) -> anyhow::Result<()> {
-    let mut table = (!args.silent && !args.output.json)
-        .then(|| table::Table::new(started, args.colour.on()))
+async fn watch_in_foreground(
+    home: &ChainHome,
+    args: &StartupOptions,
+    started: &StartedProcessChain,
+) -> anyhow::Result<()> {
+    let mut table = (!args.is_silent && !args.output.json)
+        .then(|| table::LiveStatusTable::new(started, args.colour.on()))
         .transpose()?;
 
     loop {
@@ -300,7 +307,10 @@ async fn watch_in_foreground(home: &Home, args: &Startup, started: &Started) -> 
         if !home.is_marked() || home.is_stopped() {
             return Ok(());
         }
-        if lock.is_some() && members::find(home, Role::Supervisor).is_none() && home.has_store() {
+        if lock.is_some()
+            && members::find(home, ProcessRole::Supervisor).is_none()
+            && home.has_store()
+        {
             Box::pin(services::ensure(home, args, &started.description)).await?;
         }
         drop(lock);
@@ -317,7 +327,7 @@ async fn watch_in_foreground(home: &Home, args: &Startup, started: &Started) -> 
 /// When the home or the signal handler cannot be used.
 pub async fn supervise(args: SuperviseArgs) -> anyhow::Result<ExitCode> {
     telemetry::init(args.log_format.unwrap_or(LogFormat::Text), "", "info");
-    let home = Home::new(args.home.home.as_deref())?;
+    let home = ChainHome::new(args.home.home.as_deref())?;
     let requested = signals::stop_requested()?;
     tokio::select! {
         biased;
@@ -331,7 +341,7 @@ pub async fn supervise(args: SuperviseArgs) -> anyhow::Result<ExitCode> {
 ///
 /// # Errors
 /// When something uses its home that cannot be stopped from here.
-pub async fn down(args: DownArgs, settings: Settings) -> anyhow::Result<ExitCode> {
+pub async fn down(args: DownArgs, settings: ProcessSettings) -> anyhow::Result<ExitCode> {
     if args.site.docker {
         docker::stop::run(&args.site, &settings.sources, args.wipe).await?;
     } else {
@@ -349,7 +359,7 @@ pub async fn down(args: DownArgs, settings: Settings) -> anyhow::Result<ExitCode
 /// # Errors
 /// When something in its home cannot be read or removed.
 pub fn prune(args: &PruneArgs) -> anyhow::Result<ExitCode> {
-    let home = Home::new(args.home.home.as_deref())?;
+    let home = ChainHome::new(args.home.home.as_deref())?;
     let found = prune::prune(&home, args.dry_run)?;
     let bytes: u64 = found.iter().map(|unneeded| unneeded.bytes).sum();
 

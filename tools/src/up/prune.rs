@@ -14,13 +14,13 @@ use axolotl_service::log_files;
 use serde::Serialize;
 
 use crate::local::{
-    home::Home,
-    members::{self, Role},
+    home::ChainHome,
+    members::{self, ProcessRole},
 };
 
 /// A file or directory that the chain does not need.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(super) struct Unneeded {
+pub(super) struct UnneededPath {
     pub(super) path: PathBuf,
     pub(super) bytes: u64,
 }
@@ -35,22 +35,22 @@ fn size(path: &Path) -> io::Result<u64> {
 }
 
 /// Returns what is not needed in a home.
-fn find_unneeded(home: &Home) -> io::Result<Vec<Unneeded>> {
+fn find_unneeded(home: &ChainHome) -> io::Result<Vec<UnneededPath>> {
     let mut paths = vec![
-        log_files::older(&home.join("registry.log")),
-        log_files::older(&home.join("gateway.log")),
-        log_files::older(&home.join("supervisor.log")),
+        log_files::rotated_path(&home.join("registry.log")),
+        log_files::rotated_path(&home.join("gateway.log")),
+        log_files::rotated_path(&home.join("supervisor.log")),
     ];
 
-    let running = members::of(home);
+    let running = members::of_home(home);
     let nodes = match fs::read_dir(home.join("nodes")) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         nodes => Some(nodes?),
     };
     for node in nodes.into_iter().flatten() {
         let node = node?.path();
-        let is_this_node = |member: &members::Member| {
-            member.role == Role::Node && member.directory.starts_with(&node)
+        let is_this_node = |member: &members::ChainProcess| {
+            member.role == ProcessRole::Node && member.data_dir_or_home.starts_with(&node)
         };
 
         // A node without `data` is gone for good: the registry creates `data` first and removes it
@@ -60,15 +60,15 @@ fn find_unneeded(home: &Home) -> io::Result<Vec<Unneeded>> {
         if is_gone && !running.iter().any(is_this_node) {
             paths.push(node);
         } else {
-            paths.push(log_files::older(&node.join("log/node.log")));
+            paths.push(log_files::rotated_path(&node.join("log/node.log")));
         }
     }
 
     paths.sort();
     paths.retain(|path| path.exists());
-    let unneeded = |path: PathBuf| -> io::Result<Unneeded> {
+    let unneeded = |path: PathBuf| -> io::Result<UnneededPath> {
         let bytes = size(&path)?;
-        Ok(Unneeded { path, bytes })
+        Ok(UnneededPath { path, bytes })
     };
     paths.into_iter().map(unneeded).collect()
 }
@@ -77,7 +77,7 @@ fn find_unneeded(home: &Home) -> io::Result<Vec<Unneeded>> {
 ///
 /// # Errors
 /// When the directory is not the home of a chain, or something cannot be read or removed.
-pub(super) fn prune(home: &Home, dry_run: bool) -> anyhow::Result<Vec<Unneeded>> {
+pub(super) fn prune(home: &ChainHome, dry_run: bool) -> anyhow::Result<Vec<UnneededPath>> {
     home.check_readable()?;
 
     // Other programs also have a `nodes` directory with logs, so insist on a sign of a chain. The
@@ -95,7 +95,7 @@ pub(super) fn prune(home: &Home, dry_run: bool) -> anyhow::Result<Vec<Unneeded>>
         return Ok(found);
     }
 
-    for Unneeded { path, .. } in &found {
+    for UnneededPath { path, .. } in &found {
         let removed = if path.is_dir() {
             fs::remove_dir_all(path)
         } else {
@@ -113,7 +113,7 @@ mod tests {
     #[test]
     fn only_rotated_logs_and_removed_nodes_are_pruned() {
         let directory = tempfile::tempdir().unwrap();
-        let home = Home::new(Some(directory.path())).unwrap();
+        let home = ChainHome::new(Some(directory.path())).unwrap();
         let write = |name: &str| {
             let path = home.join(name);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -140,7 +140,7 @@ mod tests {
             ("nodes/node2", 10),
             ("registry.log.1", 5),
         ];
-        let expected = expected.map(|(name, bytes)| Unneeded {
+        let expected = expected.map(|(name, bytes)| UnneededPath {
             path: home.join(name),
             bytes,
         });
@@ -153,9 +153,9 @@ mod tests {
     }
 
     #[test]
-    fn only_a_chain_is_pruned() {
+    fn prune_refuses_a_directory_that_holds_no_chain() {
         let directory = tempfile::tempdir().unwrap();
-        let home = Home::new(Some(directory.path())).unwrap();
+        let home = ChainHome::new(Some(directory.path())).unwrap();
         let foreign = home.join("nodes/theirs/log");
         fs::create_dir_all(&foreign).unwrap();
         assert!(prune(&home, false).is_err());

@@ -15,16 +15,16 @@ use axolotl_registry_core::features::health::conditions::has_target_nodes;
 use tokio::time::{sleep, timeout};
 
 use super::{
-    Startup, advice,
-    services::{Services, exit_error, log_tail},
+    StartupOptions, advice,
+    services::{ServiceProcesses, exit_error, log_tail},
 };
 use crate::{
     local::{
         self,
-        home::Home,
-        members::{self, Member},
+        home::ChainHome,
+        members::{self, ChainProcess},
     },
-    status::{gateway::GatewayStatus, too_few},
+    status::{explain_missing_quorum, gateway::GatewayStatus},
 };
 
 /// Interval at which a starting chain is checked.
@@ -53,9 +53,9 @@ const TAKE_OVER_NEEDED: &str = "take_over_needed";
 /// # Errors
 /// Fails at once if only an operator can help, and otherwise after the timeout.
 pub(super) async fn wait(
-    home: &Home,
-    args: &Startup,
-    services: &mut Services,
+    home: &ChainHome,
+    args: &StartupOptions,
+    services: &mut ServiceProcesses,
 ) -> anyhow::Result<(StatusResponse, String)> {
     let started_at = Instant::now();
     let mut reported_problems = BTreeSet::new();
@@ -119,7 +119,7 @@ pub(super) async fn wait(
                 has_target_nodes(status, |_| false)
             };
             if has_enough_nodes && status.consensus_possible {
-                let address = services.gateway.address;
+                let address = services.gateway.service_address;
                 let gateway = GatewayStatus::current(address, CALL_TIMEOUT).await?;
                 if gateway.is_ready() {
                     print_warnings(home, status, &gateway);
@@ -138,7 +138,7 @@ pub(super) async fn wait(
             problems.push(("registry".to_owned(), text));
         }
 
-        if started_at.elapsed() >= args.timeout {
+        if started_at.elapsed() >= args.startup_timeout {
             bail!(timeout_text(home, args, status.ok().as_ref(), &problems));
         }
         for (key, text) in problems {
@@ -152,8 +152,8 @@ pub(super) async fn wait(
 
 /// Replaces a service that exited by its successor, once the supervisor has started one.
 fn follow_restart(
-    home: &Home,
-    service: &mut Member,
+    home: &ChainHome,
+    service: &mut ChainProcess,
     exited_pids: &mut BTreeSet<u32>,
 ) -> anyhow::Result<()> {
     if service.is_alive() {
@@ -176,8 +176,8 @@ fn follow_restart(
 
 /// Has the registry start the stopped validators of a halted chain, each one once.
 async fn revive(
-    args: &Startup,
-    registry: &Member,
+    args: &StartupOptions,
+    registry: &ChainProcess,
     status: &StatusResponse,
     revived: &mut BTreeSet<NodeId>,
 ) {
@@ -205,7 +205,7 @@ pub(crate) fn needs_take_over(status: &StatusResponse) -> bool {
 }
 
 /// Prints the warnings of a chain that is ready.
-fn print_warnings(home: &Home, status: &StatusResponse, gateway: &GatewayStatus) {
+fn print_warnings(home: &ChainHome, status: &StatusResponse, gateway: &GatewayStatus) {
     for warning in status.warnings.iter().chain(&gateway.warnings) {
         output::note(&format!("warning: {}", warning.message));
     }
@@ -276,12 +276,12 @@ pub(super) fn problems_of(status: &StatusResponse) -> Vec<(String, String)> {
 }
 
 fn timeout_text(
-    home: &Home,
-    args: &Startup,
+    home: &ChainHome,
+    args: &StartupOptions,
     status: Option<&StatusResponse>,
     problems: &[(String, String)],
 ) -> String {
-    let timeout = humantime::format_duration(args.timeout);
+    let timeout = humantime::format_duration(args.startup_timeout);
     let mut lines = vec![format!("not ready after {timeout}:")];
     lines.extend(status.map(|status| format!("  {}", progress(status))));
     lines.extend(problems.iter().map(|(_, text)| format!("  {text}")));
@@ -304,7 +304,10 @@ fn timeout_text(
     if let Some(halted) =
         status.filter(|status| status.chain_id.is_some() && !status.consensus_possible)
     {
-        lines.push(format!("The chain is halted: {}.", too_few(halted)));
+        lines.push(format!(
+            "The chain is halted: {}.",
+            explain_missing_quorum(halted)
+        ));
         lines.push(advice::lost_quorum(home));
     }
     lines.join("\n")

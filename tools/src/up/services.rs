@@ -10,21 +10,22 @@ use std::{
 };
 
 use anyhow::{Context, anyhow, bail};
-use axolotl_client::{options::asked_at, output};
-use axolotl_files::{create_private_dir, remove_if_there, write_atomic};
+use axolotl_client::{options::connect_address, output};
+use axolotl_files::{create_private_dir, remove_if_exists, write_atomic};
 use axolotl_settings::{
-    self as settings, Catalogue, Finding, Launcher, Plan, Source, Sources, Value,
-    marks::Security,
+    self as settings, Launcher, SettingFinding, SettingSource, SettingSources, SettingValue,
+    SettingsCatalogue, SettingsPlan,
+    marks::SecurityMark,
     node_env, plan,
     saved::{PLAN_FILE, SavedSettings},
 };
 use tokio::{net::TcpStream, time::sleep};
 
-use super::{Startup, stop, supervisor};
+use super::{StartupOptions, stop, supervisor};
 use crate::local::{
-    home::{Description, FORMING_TEMPLATE, Home},
-    launch::{Environment, Launch},
-    members::{self, HOME_VARIABLE, Member, Role},
+    home::{ChainHome, Description, FORMING_TEMPLATE},
+    launch::{Environment, ProcessSpec},
+    members::{self, ChainProcess, HOME_VARIABLE, ProcessRole},
 };
 
 /// Interval at which a starting service is checked.
@@ -34,9 +35,9 @@ const LOG_LINES: usize = 15;
 
 /// The services of a home.
 #[derive(Debug)]
-pub(super) struct Services {
-    pub(super) gateway: Member,
-    pub(super) registry: Member,
+pub(super) struct ServiceProcesses {
+    pub(super) gateway: ChainProcess,
+    pub(super) registry: ChainProcess,
 }
 
 /// Starts the services that do not run. The caller must hold the home's lock.
@@ -44,45 +45,49 @@ pub(super) struct Services {
 /// # Errors
 /// When a service exits at its start. The running services are supervised even then.
 pub(super) async fn ensure(
-    home: &Home,
-    args: &Startup,
+    home: &ChainHome,
+    args: &StartupOptions,
     description: &Description,
-) -> anyhow::Result<Services> {
+) -> anyhow::Result<ServiceProcesses> {
     let runs = |role| members::find(home, role).is_some();
 
     // Stop the supervisor first, so that only one process at a time starts services.
-    if !Role::SERVICES.into_iter().all(runs) {
-        stop::terminate(home, &[Role::Supervisor]).await;
+    if !ProcessRole::SERVICES.into_iter().all(runs) {
+        stop::terminate(home, &[ProcessRole::Supervisor]).await;
     }
 
-    let find_or_start = async |role, launch: Launch| match members::find(home, role) {
+    let find_or_start = async |role, launch: ProcessSpec| match members::find(home, role) {
         Some(running) => Ok(running),
-        None => start(home, role, &launch, args.timeout).await,
+        None => start(home, role, &launch, args.startup_timeout).await,
     };
     let services = async {
         // Start the gateway first. If its settings are wrong, no chain is left behind, and no node
         // can take its port.
-        let gateway =
-            find_or_start(Role::Gateway, gateway_launch(home, args, description)?).await?;
+        let gateway = find_or_start(
+            ProcessRole::Gateway,
+            gateway_launch(home, args, description)?,
+        )
+        .await?;
 
         let launch = registry_launch(home, args, description)?;
-        let running = members::find(home, Role::Registry).map(|running| running.launch);
+        let running =
+            members::find(home, ProcessRole::Registry).map(|running| running.process_spec);
         let saved = settings_in_effect(
-            args.plan.catalogue(),
+            args.role_settings.catalogue(),
             running.as_ref().unwrap_or(&launch),
-            &gateway.launch,
+            &gateway.process_spec,
             description,
         );
         // A full disk must not keep the registry from starting.
         if let Err(error) = save_for_backups(home, &saved.located_in(home.path())) {
-            let _ = remove_if_there(&home.join("registry").join(PLAN_FILE));
+            let _ = remove_if_exists(&home.join("registry").join(PLAN_FILE));
             output::note(&format!(
                 "warning: {error:#}; backups lack the gateway's settings until the next `axolotl up`"
             ));
         }
 
-        let registry = find_or_start(Role::Registry, launch).await?;
-        anyhow::Ok(Services { gateway, registry })
+        let registry = find_or_start(ProcessRole::Registry, launch).await?;
+        anyhow::Ok(ServiceProcesses { gateway, registry })
     };
     let services = services.await;
 
@@ -93,7 +98,7 @@ pub(super) async fn ensure(
             .and_then(|()| fs::remove_dir(home.join("registry")));
     }
 
-    if runs(Role::Supervisor) {
+    if runs(ProcessRole::Supervisor) {
         return services;
     }
     let supervised = supervisor::spawn(home, &args.environment, args.liveness_timeout).await;
@@ -104,37 +109,42 @@ pub(super) async fn ensure(
 /// Returns the settings that the registry and the gateway run with. This command's plan may lack
 /// some of the settings, if an earlier command started one of the services.
 fn settings_in_effect(
-    catalogue: &Catalogue,
-    registry: &Launch,
-    gateway: &Launch,
+    catalogue: &SettingsCatalogue,
+    registry: &ProcessSpec,
+    gateway: &ProcessSpec,
     description: &Description,
 ) -> SavedSettings {
     let [registry, gateway] = [registry, gateway]
-        .map(|launch| Sources::new(catalogue.clone(), launch.environment.clone()));
+        .map(|launch| SettingSources::new(catalogue.clone(), launch.environment.clone()));
     let default_min_nodes = default_min_nodes(description.nodes);
 
     SavedSettings::new(catalogue, |role| {
         let mut values = match role {
-            settings::Role::Gateway => gateway.of(role),
+            settings::Role::Gateway => gateway.values_for(role),
             settings::Role::Launcher => [
                 ("GATEWAY_PORT", description.port),
                 ("REGISTRY_PORT", description.registry_port),
             ]
             .into_iter()
-            .map(|(name, port)| (name.to_owned(), Value::new(port.to_string(), Source::Flag)))
+            .map(|(name, port)| {
+                (
+                    name.to_owned(),
+                    SettingValue::new(port.to_string(), SettingSource::Flag),
+                )
+            })
             .collect(),
-            _ => plan::given(&registry, role),
+            _ => plan::values_given_to(&registry, role),
         };
         values.retain(|name, value| {
             let is_default = name == "MIN_NODES" && value.text == default_min_nodes;
-            !is_default && !Launcher::Processes.decides(catalogue, role, name)
+            !is_default && !Launcher::Processes.overrides_setting(catalogue, role, name)
         });
         values
     })
 }
 
 /// Gives the registry the settings of every role, for its backups.
-fn save_for_backups(home: &Home, saved: &SavedSettings) -> anyhow::Result<()> {
+fn save_for_backups(home: &ChainHome, saved: &SavedSettings) -> anyhow::Result<()> {
     let directory = home.join("registry");
     let file = directory.join(PLAN_FILE);
     let json = saved.to_json();
@@ -153,17 +163,18 @@ fn default_min_nodes(nodes: usize) -> String {
 
 /// Starts a service, and waits until it listens or the timeout has passed.
 async fn start(
-    home: &Home,
-    role: Role,
-    launch: &Launch,
+    home: &ChainHome,
+    role: ProcessRole,
+    launch: &ProcessSpec,
     timeout: Duration,
-) -> anyhow::Result<Member> {
+) -> anyhow::Result<ChainProcess> {
     let started_at = Instant::now();
     let log_offset = fs::metadata(role.log(home)).map_or(0, |log| log.len());
 
     if let Some(service) = members::spawn(home, role, launch).await? {
         while service.is_alive() {
-            if started_at.elapsed() >= timeout || TcpStream::connect(service.address).await.is_ok()
+            if started_at.elapsed() >= timeout
+                || TcpStream::connect(service.service_address).await.is_ok()
             {
                 return Ok(service);
             }
@@ -174,7 +185,7 @@ async fn start(
 }
 
 /// Returns the error for a service that exited, with the last lines of its log after `log_offset`.
-pub(super) fn exit_error(home: &Home, role: Role, log_offset: u64) -> anyhow::Error {
+pub(super) fn exit_error(home: &ChainHome, role: ProcessRole, log_offset: u64) -> anyhow::Error {
     anyhow!(
         "the {role} exited. {}",
         log_tail(&role.log(home), log_offset)
@@ -197,27 +208,27 @@ pub(super) fn log_tail(path: &Path, log_offset: u64) -> String {
 
 /// Returns how to launch a subcommand of this program in the home, with the settings of a role.
 pub(super) fn launch_in_home(
-    home: &Home,
-    args: &Startup,
+    home: &ChainHome,
+    args: &StartupOptions,
     role: settings::Role,
     arguments: &[&str],
-) -> anyhow::Result<Launch> {
-    let mut launch = Launch::own(arguments, args.environment.clone(), home.path())?;
-    launch.set(HOME_VARIABLE, home.path());
-    for (name, value) in args.plan.of(role) {
-        launch.set(name, &value.text);
+) -> anyhow::Result<ProcessSpec> {
+    let mut launch = ProcessSpec::of_subcommand(arguments, args.environment.clone(), home.path())?;
+    launch.set_variable(HOME_VARIABLE, home.path());
+    for (name, value) in args.role_settings.of(role) {
+        launch.set_variable(name, &value.text);
     }
     Ok(launch)
 }
 
 /// Returns the registry's settings that `up` decides.
 pub(super) fn implied_registry_settings(
-    home: &Home,
-    plan: &Plan,
+    home: &ChainHome,
+    plan: &SettingsPlan,
     nodes: usize,
     port: u16,
 ) -> anyhow::Result<[(&'static str, OsString); 7]> {
-    let program = Launch::own(&[], Environment::new(), home.path())?.program;
+    let program = ProcessSpec::of_subcommand(&[], Environment::new(), home.path())?.program;
     let default_min_nodes = default_min_nodes(nodes);
     Ok([
         ("PORT", port.to_string().into()),
@@ -237,70 +248,76 @@ pub(super) fn implied_registry_settings(
 
 /// Returns how to launch the registry, which passes the nodes' settings on to them.
 fn registry_launch(
-    home: &Home,
-    args: &Startup,
+    home: &ChainHome,
+    args: &StartupOptions,
     description: &Description,
-) -> anyhow::Result<Launch> {
+) -> anyhow::Result<ProcessSpec> {
     let mut launch = launch_in_home(home, args, settings::Role::Registry, &["registry", "serve"])?;
 
-    let node_settings = args.plan.of(settings::Role::Node).iter();
-    launch.set(
+    let node_settings = args.role_settings.of(settings::Role::Node).iter();
+    launch.set_variable(
         "NODE_ENV",
         node_env::join(node_settings.map(|(name, value)| (name.as_str(), value.text.as_str()))),
     );
     for (name, value) in implied_registry_settings(
         home,
-        &args.plan,
+        &args.role_settings,
         description.nodes,
         description.registry_port,
     )? {
-        launch.set(name, value);
+        launch.set_variable(name, value);
     }
-    launch.set("GATEWAY_PORT", description.port.to_string());
+    launch.set_variable("GATEWAY_PORT", description.port.to_string());
 
     // Without a setting, use the number of spares that an earlier start saved.
-    let configured_spares = args.plan.text(settings::Role::Registry, "SPARE_NODES");
+    let configured_spares = args
+        .role_settings
+        .text(settings::Role::Registry, "SPARE_NODES");
     if let (None, Some(spares)) = (configured_spares, description.spares) {
-        launch.set("SPARE_NODES", spares.to_string());
+        launch.set_variable("SPARE_NODES", spares.to_string());
     }
 
     let template_copy = home.join(FORMING_TEMPLATE);
     if template_copy.exists() {
-        launch.set("GENESIS_TEMPLATE_FILE", template_copy);
+        launch.set_variable("GENESIS_TEMPLATE_FILE", template_copy);
     } else {
-        launch.unset("GENESIS_TEMPLATE_FILE");
+        launch.unset_variable("GENESIS_TEMPLATE_FILE");
     }
     Ok(launch)
 }
 
 fn gateway_launch(
-    home: &Home,
-    args: &Startup,
+    home: &ChainHome,
+    args: &StartupOptions,
     description: &Description,
-) -> anyhow::Result<Launch> {
+) -> anyhow::Result<ProcessSpec> {
     let mut launch = launch_in_home(home, args, settings::Role::Gateway, &["gateway"])?;
-    let registry = match members::find(home, Role::Registry) {
-        Some(running) => running.address,
-        None => SocketAddr::new(host(args, Role::Registry), description.registry_port),
+    let registry = match members::find(home, ProcessRole::Registry) {
+        Some(running) => running.service_address,
+        None => SocketAddr::new(host(args, ProcessRole::Registry), description.registry_port),
     };
-    launch.set("GATEWAY_PORT", description.port.to_string());
-    launch.set("GATEWAY_DATA_DIR", home.join("gateway"));
-    launch.set("REGISTRY_URL", format!("http://{registry}"));
+    launch.set_variable("GATEWAY_PORT", description.port.to_string());
+    launch.set_variable("GATEWAY_DATA_DIR", home.join("gateway"));
+    launch.set_variable("REGISTRY_URL", format!("http://{registry}"));
     Ok(launch)
 }
 
 /// Returns a finding for each planned setting that a running process does not have.
-pub(super) fn unapplied(catalogue: &Catalogue, plan: &Plan, running: &[Member]) -> Vec<Finding> {
+pub(super) fn unapplied(
+    catalogue: &SettingsCatalogue,
+    plan: &SettingsPlan,
+    running: &[ChainProcess],
+) -> Vec<SettingFinding> {
     let mut findings = Vec::new();
     for member in running {
         let Some(role) = member.role.of_settings() else {
             continue;
         };
-        let Launch {
+        let ProcessSpec {
             environment,
-            directory,
+            working_dir: directory,
             ..
-        } = &member.launch;
+        } = &member.process_spec;
 
         let applied_value = |name: &str| {
             let wanted = plan.text(role, name)?;
@@ -310,7 +327,7 @@ pub(super) fn unapplied(catalogue: &Catalogue, plan: &Plan, running: &[Member]) 
             // The registry warns of nodes with stale settings, so only security settings count.
             let is_exempt = ["GENESIS_TEMPLATE_FILE", "DEV_CHAIN_ID", "GATEWAY_PORT"]
                 .contains(&name)
-                || (member.role == Role::Node && !catalogue.is::<Security>(name));
+                || (member.role == ProcessRole::Node && !catalogue.has_mark::<SecurityMark>(name));
             // Compare the values as paths, so that a relative path equals its absolute form.
             (is_exempt || directory.join(actual?) == directory.join(wanted))
                 .then(|| wanted.to_owned())
@@ -319,7 +336,7 @@ pub(super) fn unapplied(catalogue: &Catalogue, plan: &Plan, running: &[Member]) 
         for finding in plan.unapplied(role, applied_value) {
             let is_listed = findings
                 .iter()
-                .any(|listed: &Finding| listed.name == finding.name);
+                .any(|listed: &SettingFinding| listed.setting_name == finding.setting_name);
             if !is_listed {
                 findings.push(finding);
             }
@@ -329,18 +346,18 @@ pub(super) fn unapplied(catalogue: &Catalogue, plan: &Plan, running: &[Member]) 
 }
 
 /// Returns the IP address at which a service is reached from this machine.
-fn host(args: &Startup, role: Role) -> IpAddr {
+fn host(args: &StartupOptions, role: ProcessRole) -> IpAddr {
     let bind_address = role
         .of_settings()
-        .and_then(|role| args.plan.text(role, "BIND_ADDR")?.parse().ok());
-    bind_address.map_or(members::DEFAULT_HOST, asked_at)
+        .and_then(|role| args.role_settings.text(role, "BIND_ADDR")?.parse().ok());
+    bind_address.map_or(members::DEFAULT_HOST, connect_address)
 }
 
 /// Checks that the port for a new service is free. The error names any chain that uses the port.
-pub(crate) fn check_port(args: &Startup, role: Role) -> anyhow::Result<()> {
+pub(crate) fn check_port(args: &StartupOptions, role: ProcessRole) -> anyhow::Result<()> {
     let (port, setting) = match role {
-        Role::Registry => (args.registry_port, "--registry-port or REGISTRY_PORT"),
-        _ => (args.port, "--port or GATEWAY_PORT"),
+        ProcessRole::Registry => (args.registry_port, "--registry-port or REGISTRY_PORT"),
+        _ => (args.gateway_port, "--port or GATEWAY_PORT"),
     };
     let Err(error) = TcpListener::bind((host(args, role), port)) else {
         return Ok(());
@@ -351,7 +368,7 @@ pub(crate) fn check_port(args: &Startup, role: Role) -> anyhow::Result<()> {
 
     let others: String = members::all()
         .into_iter()
-        .filter(|other| other.role == role && other.address.port() == port)
+        .filter(|other| other.role == role && other.service_address.port() == port)
         .map(|other| format!(" ({other})"))
         .collect();
     bail!(

@@ -19,11 +19,11 @@ use axolotl_client::output;
 use axolotl_common::{NodeId, SignedRecord};
 use axolotl_files::{At, create_private_dir, sync_dir, write_atomic};
 
-use super::Startup;
+use super::StartupOptions;
 use crate::{
     local::{
         SiteArgs,
-        home::{Description, Home, STAGING, SUPERSEDED, WORK, quoted},
+        home::{ChainHome, Description, STAGING, SUPERSEDED, WORK, quoted},
     },
     snapshot::restart::read_json,
 };
@@ -31,9 +31,9 @@ use crate::{
 const READY: &str = "ready";
 
 /// The staging directory of a site, which need not exist.
-pub(crate) struct Staging(PathBuf);
+pub(crate) struct StagingDir(PathBuf);
 
-impl Staging {
+impl StagingDir {
     pub(crate) fn of(site: &SiteArgs) -> anyhow::Result<Self> {
         Ok(Self(site.directory()?.join(STAGING)))
     }
@@ -42,28 +42,28 @@ impl Staging {
         &self.0
     }
 
-    pub(crate) fn record(&self) -> PathBuf {
+    pub(crate) fn record_path(&self) -> PathBuf {
         self.0.join("restart.json")
     }
 
-    pub(crate) fn registry(&self) -> PathBuf {
+    pub(crate) fn registry_dir(&self) -> PathBuf {
         self.0.join("registry")
     }
 
-    pub(crate) fn node(&self, node: &NodeId) -> PathBuf {
+    pub(crate) fn node_dir(&self, node: &NodeId) -> PathBuf {
         self.0.join(format!("nodes/{node}/data"))
     }
 
     /// Returns the record of the restart, if one is staged.
-    pub(crate) fn restart(&self) -> anyhow::Result<Option<SignedRecord>> {
-        self.record()
+    pub(crate) fn staged_restart_record(&self) -> anyhow::Result<Option<SignedRecord>> {
+        self.record_path()
             .exists()
-            .then(|| read_json(&self.record()))
+            .then(|| read_json(&self.record_path()))
             .transpose()
     }
 
     /// Returns the shell command that discards a restart which is not marked ready.
-    pub(crate) fn discard(&self) -> String {
+    pub(crate) fn discard_command(&self) -> String {
         format!("rm -r {}", quoted(&self.0.to_string_lossy()))
     }
 
@@ -89,7 +89,7 @@ impl Staging {
     }
 
     /// Creates and returns the directory that receives the replaced data.
-    pub(crate) fn superseded(&self) -> anyhow::Result<PathBuf> {
+    pub(crate) fn create_superseded_dir(&self) -> anyhow::Result<PathBuf> {
         let mark = self.0.join(READY);
         let path = self
             .0
@@ -121,14 +121,14 @@ impl Staging {
     }
 
     /// Moves the staged data into a home, the registry last. Each step is safe to repeat.
-    pub(crate) fn publish(&self, home: &Home, args: &Startup) -> anyhow::Result<()> {
-        if let Some(signed) = self.restart()? {
-            home.describe(&Description {
+    pub(crate) fn publish(&self, home: &ChainHome, args: &StartupOptions) -> anyhow::Result<()> {
+        if let Some(signed) = self.staged_restart_record()? {
+            home.write_description(&Description {
                 nodes: signed.record.members.len(),
-                spares: args.spares.or_else(|| home.description()?.spares),
+                spares: args.spare_count.or_else(|| home.description()?.spares),
                 registry_port: args.registry_port,
-                port: args.port,
-                detached: args.detach,
+                port: args.gateway_port,
+                detached: args.is_detached,
             })?;
         }
 
@@ -140,7 +140,7 @@ impl Staging {
             }
 
             if destination.exists() {
-                let old = self.superseded()?.join(name);
+                let old = self.create_superseded_dir()?.join(name);
                 fs::rename(&destination, &old).at("move", &destination)?;
                 output::note(&format!(
                     "The old data is kept in {}; never start it again.",

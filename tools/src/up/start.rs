@@ -3,23 +3,23 @@
 use std::{fs, time::Instant};
 
 use anyhow::ensure;
-use axolotl_files::{copy_text, remove_if_there};
+use axolotl_files::{copy_text, remove_if_exists};
 use axolotl_genesis::read_template;
-use axolotl_settings::Sources;
+use axolotl_settings::SettingSources;
 
 use super::{
-    Startup, advice,
-    chain::Chain,
+    StartupOptions, advice,
+    chain::ReadyChain,
     ready,
-    services::{self, Services},
-    staging::Staging,
+    services::{self, ServiceProcesses},
+    staging::StagingDir,
     stop, template,
 };
 use crate::{
     local::{
         self,
-        home::{Description, FORMING_TEMPLATE, Home},
-        members::{self, Role},
+        home::{ChainHome, Description, FORMING_TEMPLATE},
+        members::{self, ProcessRole},
     },
     settings::report,
 };
@@ -29,10 +29,10 @@ pub(super) const DEFAULT_NODES: usize = 4;
 
 /// A chain of processes that takes transactions.
 #[derive(Debug)]
-pub(super) struct Started {
+pub(super) struct StartedProcessChain {
     pub(super) description: Description,
-    pub(super) services: Services,
-    pub(super) chain: Chain,
+    pub(super) services: ServiceProcesses,
+    pub(super) chain: ReadyChain,
 }
 
 /// Starts what is missing of a chain, and waits until it takes transactions.
@@ -40,19 +40,19 @@ pub(super) struct Started {
 /// # Errors
 /// When something is in the way, or the chain is not ready in time.
 pub(super) async fn start(
-    home: &Home,
-    args: &Startup,
-    sources: &Sources,
-) -> anyhow::Result<Started> {
+    home: &ChainHome,
+    args: &StartupOptions,
+    sources: &SettingSources,
+) -> anyhow::Result<StartedProcessChain> {
     let started_at = Instant::now();
     let _lock = home.lock("start")?;
     home.check_readable()?;
-    Staging::of(&args.site)?.check_absent(home.has_store())?;
+    StagingDir::of(&args.site)?.check_absent(home.has_store())?;
 
     let saved_description = home.description();
     let genesis = home.genesis();
-    let existing_validators = home.validators();
-    let requested_validators = args.nodes.map(usize::from);
+    let existing_validators = home.initial_validator_count();
+    let requested_validators = args.validator_count.map(usize::from);
     if let (Some(existing), Some(requested)) = (existing_validators, requested_validators) {
         ensure!(
             existing == requested,
@@ -62,10 +62,10 @@ pub(super) async fn start(
         );
     }
 
-    let running = members::of(home);
+    let running = members::of_home(home);
     let find = |role| running.iter().find(|member| member.role == role);
-    let registry = find(Role::Registry);
-    let gateway = find(Role::Gateway);
+    let registry = find(ProcessRole::Registry);
+    let gateway = find(ProcessRole::Gateway);
 
     // Refuse a home that has lost part of its data, or that something else uses.
     if let Some(registry) = registry {
@@ -77,7 +77,7 @@ pub(super) async fn start(
             home.path().display()
         );
     } else {
-        let strangers = members::strangers(home);
+        let strangers = members::foreign_users(home);
         ensure!(
             strangers.is_empty(),
             "{} is in use:\n{}\nStop that where it was started, or choose another AXOLOTL_HOME",
@@ -108,7 +108,7 @@ pub(super) async fn start(
         (file, genesis) => template::check(args, file, genesis.as_ref())?,
     }
     report(
-        &services::unapplied(&sources.catalogue, &args.plan, &running),
+        &services::unapplied(&sources.catalogue, &args.role_settings, &running),
         Vec::new(),
     )?;
 
@@ -117,12 +117,14 @@ pub(super) async fn start(
             .or(requested_validators)
             .unwrap_or(DEFAULT_NODES),
         spares: args
-            .spares
+            .spare_count
             .or(saved_description.as_ref().and_then(|saved| saved.spares)),
         // A running service keeps its port, even if the settings name another.
-        registry_port: registry.map_or(args.registry_port, |registry| registry.address.port()),
-        port: gateway.map_or(args.port, |gateway| gateway.address.port()),
-        detached: args.detach,
+        registry_port: registry.map_or(args.registry_port, |registry| {
+            registry.service_address.port()
+        }),
+        port: gateway.map_or(args.gateway_port, |gateway| gateway.service_address.port()),
+        detached: args.is_detached,
     };
     let was_detached = saved_description
         .as_ref()
@@ -133,12 +135,13 @@ pub(super) async fn start(
     }
 
     for (role, port) in [
-        (Role::Registry, args.registry_port),
-        (Role::Gateway, args.port),
+        (ProcessRole::Registry, args.registry_port),
+        (ProcessRole::Gateway, args.gateway_port),
     ] {
         // The port may be in use because the supervisor has just restarted the service.
-        let was_restarted =
-            || members::find(home, role).is_some_and(|member| member.address.port() == port);
+        let was_restarted = || {
+            members::find(home, role).is_some_and(|member| member.service_address.port() == port)
+        };
         if find(role).is_none()
             && let Err(port_in_use) = services::check_port(args, role)
             && !was_restarted()
@@ -148,7 +151,7 @@ pub(super) async fn start(
     }
 
     // The checks have passed. Save what the services and later commands need.
-    home.describe(&description)?;
+    home.write_description(&description)?;
     let template_copy = home.join(FORMING_TEMPLATE);
     if let Some(file) = args.template()
         && genesis.is_none()
@@ -158,11 +161,13 @@ pub(super) async fn start(
     }
     args.site.remember(sources)?;
     if registry.is_none() || gateway.is_none() {
-        args.site.track_protection(&args.plan)?;
+        args.site.track_protection(&args.role_settings)?;
     }
 
     if registry.is_none() {
-        let nodes = running.iter().filter(|member| member.role == Role::Node);
+        let nodes = running
+            .iter()
+            .filter(|member| member.role == ProcessRole::Node);
         let path = home.path().display();
         args.note(&match (nodes.count(), existing_validators) {
             (0, Some(_)) => format!("Starting the chain in {path} …"),
@@ -179,7 +184,7 @@ pub(super) async fn start(
     let services = Box::pin(services::ensure(home, args, &description)).await;
     if services.is_err() && running.is_empty() {
         stop::stop(home, true).await?;
-        remove_if_there(&template_copy)?;
+        remove_if_exists(&template_copy)?;
 
         // If no chain was created, clear the description, so that the next start may choose another
         // number of validators, or another genesis.
@@ -191,25 +196,25 @@ pub(super) async fn start(
     let mut services = services?;
 
     let (status, gateway_url) = Box::pin(ready::wait(home, args, &mut services)).await?;
-    remove_if_there(&template_copy)?;
+    remove_if_exists(&template_copy)?;
     if genesis.is_none() && existing_validators.is_some() && args.template().is_some() {
         // An earlier start may have formed the chain from another template.
         template::check(args, args.template(), home.genesis().as_ref())?;
     }
 
-    let is_new = |member: &members::Member| running.iter().all(|old| old.pid != member.pid);
-    let chain = Chain {
-        has_started_anything: members::of(home).iter().any(is_new),
-        registry_url: format!("http://{}", services.registry.address),
+    let is_new = |member: &members::ChainProcess| running.iter().all(|old| old.pid != member.pid);
+    let chain = ReadyChain {
+        has_started_anything: members::of_home(home).iter().any(is_new),
+        registry_url: format!("http://{}", services.registry.service_address),
         gateway_url,
         status,
-        startup_time: started_at.elapsed(),
+        startup_duration: started_at.elapsed(),
     };
     if let Ok(registry) = local::client(&services.registry) {
         ready::await_archiver(&registry, &chain.status).await;
     }
 
-    Ok(Started {
+    Ok(StartedProcessChain {
         description,
         services,
         chain,

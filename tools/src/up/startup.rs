@@ -12,12 +12,14 @@ use axolotl_client::{
     output::{self, ColourArgs},
 };
 use axolotl_service::free_port;
-use axolotl_settings::{self as settings, Plan, Service, Sources, marks::Foreign};
+use axolotl_settings::{
+    self as settings, Service, SettingSources, SettingsPlan, marks::ForeignVariableMark,
+};
 
 use super::{UpArgs, check::TEMPLATE, template};
 use crate::{
     local::{Environment, SiteArgs},
-    settings::Settings,
+    settings::ProcessSettings,
 };
 
 /// The port that stands for any free one.
@@ -27,7 +29,7 @@ const NODE_PORT_SETTINGS: [&str; 3] = ["P2P_PORT_BASE", "HTTP_PORT_BASE", "RPC_P
 
 /// The command that starts the chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Starter {
+pub(super) enum StartingCommand {
     Up,
     /// `up --from-snapshot`, whose `--genesis` is a finished genesis document, not a template.
     FromSnapshot,
@@ -37,45 +39,45 @@ pub(super) enum Starter {
 
 /// What a restore changes about the start that the settings describe.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Overrides {
-    pub(crate) spares: Option<u8>,
-    pub(crate) port: Option<u16>,
+pub(crate) struct RestoreStartOverrides {
+    pub(crate) spare_count: Option<u8>,
+    pub(crate) gateway_port: Option<u16>,
     pub(crate) registry_port: Option<u16>,
-    pub(crate) timeout: Duration,
-    pub(crate) silent: bool,
+    pub(crate) startup_timeout: Duration,
+    pub(crate) is_silent: bool,
 }
 
 /// The resolved arguments and settings of a start. [`UpArgs`] documents the fields that both have.
 #[derive(Clone, Debug)]
-pub(crate) struct Startup {
+pub(crate) struct StartupOptions {
     pub(crate) site: SiteArgs,
-    pub(super) starter: Starter,
-    pub(crate) nodes: Option<u8>,
-    pub(super) spares: Option<u8>,
-    pub(crate) genesis: Option<PathBuf>,
+    pub(super) starting_command: StartingCommand,
+    pub(crate) validator_count: Option<u8>,
+    pub(super) spare_count: Option<u8>,
+    pub(crate) genesis_path: Option<PathBuf>,
     chain_id: Option<u64>,
     standard_contracts: Option<String>,
-    pub(crate) detach: bool,
-    pub(super) silent: bool,
-    pub(super) port: u16,
+    pub(crate) is_detached: bool,
+    pub(super) is_silent: bool,
+    pub(super) gateway_port: u16,
     pub(super) registry_port: u16,
-    pub(super) timeout: Duration,
+    pub(super) startup_timeout: Duration,
     pub(super) liveness_timeout: Duration,
     pub(super) output: OutputArgs,
     pub(super) colour: ColourArgs,
     /// The caller's environment variables, without those that are settings of a service.
     pub(super) environment: Environment,
     /// The settings of each role.
-    pub(crate) plan: Plan,
+    pub(crate) role_settings: SettingsPlan,
     /// Whether a template was named, but its file is gone.
     pub(super) is_template_lost: bool,
 }
 
-impl Startup {
+impl StartupOptions {
     /// Resolves the arguments of `axolotl up`, and adds its flags to the settings.
-    pub(crate) fn of(
+    pub(crate) fn from_up_args(
         args: UpArgs,
-        settings: &mut Settings,
+        settings: &mut ProcessSettings,
         environment: Environment,
     ) -> anyhow::Result<Self> {
         if !args.site.docker {
@@ -87,27 +89,27 @@ impl Startup {
     }
 
     /// Resolves the detached start of a restored site, and adds the overrides to the settings.
-    pub(crate) fn of_restore(
+    pub(crate) fn for_restore(
         site: &SiteArgs,
-        overrides: Overrides,
-        settings: &mut Settings,
+        overrides: RestoreStartOverrides,
+        settings: &mut ProcessSettings,
         environment: Environment,
     ) -> anyhow::Result<Self> {
-        let mut values = settings.sources.of(settings::Role::Launcher);
+        let mut values = settings.sources.values_for(settings::Role::Launcher);
         values.remove(TEMPLATE);
         let defaults = UpArgs::read(&values, &settings.sources)
             .map_err(|faults| anyhow::anyhow!(faults.lines.join("\n")))?;
 
         let mut startup = Self {
             site: site.clone(),
-            starter: Starter::Restore,
-            spares: overrides.spares,
-            genesis: None,
-            detach: true,
-            silent: overrides.silent,
-            port: overrides.port.unwrap_or(defaults.port),
+            starting_command: StartingCommand::Restore,
+            spare_count: overrides.spare_count,
+            genesis_path: None,
+            is_detached: true,
+            is_silent: overrides.is_silent,
+            gateway_port: overrides.gateway_port.unwrap_or(defaults.port),
             registry_port: overrides.registry_port.unwrap_or(defaults.registry_port),
-            timeout: overrides.timeout,
+            startup_timeout: overrides.startup_timeout,
             ..Self::unresolved(defaults)
         };
         startup.resolve(settings, environment)?;
@@ -116,37 +118,37 @@ impl Startup {
 
     fn unresolved(args: UpArgs) -> Self {
         Self {
-            starter: if args.restarts() {
-                Starter::FromSnapshot
+            starting_command: if args.restarts() {
+                StartingCommand::FromSnapshot
             } else {
-                Starter::Up
+                StartingCommand::Up
             },
             site: args.site,
-            nodes: args.nodes,
-            spares: args.spares,
-            genesis: args.genesis,
+            validator_count: args.nodes,
+            spare_count: args.spares,
+            genesis_path: args.genesis,
             chain_id: args.chain_id,
             standard_contracts: args.standard_contracts,
-            detach: args.detach,
-            silent: args.silent,
-            port: args.port,
+            is_detached: args.detach,
+            is_silent: args.silent,
+            gateway_port: args.port,
             registry_port: args.registry_port,
-            timeout: args.timeout,
+            startup_timeout: args.timeout,
             liveness_timeout: args.liveness.liveness_timeout,
             output: args.output,
             colour: args.colour,
             environment: Environment::default(),
-            plan: Plan::default(),
+            role_settings: SettingsPlan::default(),
             is_template_lost: false,
         }
     }
 
     /// Returns the genesis template, if one was named.
     pub(super) fn template(&self) -> Option<&Path> {
-        if self.starter != Starter::Up {
+        if self.starting_command != StartingCommand::Up {
             return None;
         }
-        self.genesis
+        self.genesis_path
             .as_deref()
             .filter(|file| !file.as_os_str().is_empty())
     }
@@ -154,18 +156,18 @@ impl Startup {
     /// Returns whether the data was just restored, by `restore` or `up --from-snapshot`. The start
     /// is then complete only once the registry heals again, and old blocks may be missing.
     pub(super) fn is_restored(&self) -> bool {
-        self.starter != Starter::Up
+        self.starting_command != StartingCommand::Up
     }
 
     /// Returns whether `axolotl restore` starts the chain.
     pub(super) fn is_restore(&self) -> bool {
-        self.starter == Starter::Restore
+        self.starting_command == StartingCommand::Restore
     }
 
     /// Applies the flags, which override the settings, and works out the settings of each role.
     fn resolve(
         &mut self,
-        settings: &mut Settings,
+        settings: &mut ProcessSettings,
         mut environment: Environment,
     ) -> anyhow::Result<()> {
         // An empty template setting means "none", but an empty `--genesis` is refused: it comes
@@ -173,12 +175,16 @@ impl Startup {
         let has_setting = environment.contains_key(std::ffi::OsStr::new(TEMPLATE))
             || settings
                 .sources
-                .config
+                .config_file
                 .iter()
                 .chain(&settings.sources.env_file)
-                .any(|file| file.entries.iter().any(|entry| entry.name == TEMPLATE));
+                .any(|file| {
+                    file.entries
+                        .iter()
+                        .any(|entry| entry.variable_name == TEMPLATE)
+                });
         let is_genesis_empty = self
-            .genesis
+            .genesis_path
             .as_ref()
             .is_some_and(|file| file.as_os_str().is_empty());
         anyhow::ensure!(
@@ -187,18 +193,21 @@ impl Startup {
         );
 
         template::locate(self, &mut settings.sources)?;
-        self.timeout = self
-            .timeout
+        self.startup_timeout = self
+            .startup_timeout
             .saturating_add(template::loading_time(self.template()));
         let template = self.template().map(std::path::absolute).transpose()?;
 
         self.choose_ports(&mut settings.sources)?;
         for (name, flag) in [
             ("DEV_CHAIN_ID", self.chain_id.map(|id| id.to_string())),
-            ("GATEWAY_PORT", Some(self.port.to_string())),
+            ("GATEWAY_PORT", Some(self.gateway_port.to_string())),
             ("REGISTRY_PORT", Some(self.registry_port.to_string())),
             ("STANDARD_CONTRACTS", self.standard_contracts.clone()),
-            ("SPARE_NODES", self.spares.map(|spares| spares.to_string())),
+            (
+                "SPARE_NODES",
+                self.spare_count.map(|spares| spares.to_string()),
+            ),
             (
                 "GENESIS_TEMPLATE_FILE",
                 template.map(|file| file.to_string_lossy().into_owned()),
@@ -208,7 +217,7 @@ impl Startup {
                 settings.sources.set(name, value);
             }
         }
-        self.plan = self.site.plan(settings)?;
+        self.role_settings = self.site.plan(settings)?;
 
         // Services get their settings from the plan, so remove those from the environment.
         let catalogue = &settings.sources.catalogue;
@@ -216,7 +225,8 @@ impl Startup {
             let name = name.trim_start_matches('\u{feff}');
             let has = |role| catalogue.has(role, name);
             name == "AXOLOTL_CONFIG"
-                || (!catalogue.is::<Foreign>(name) && settings::Role::SERVICES.into_iter().any(has))
+                || (!catalogue.has_mark::<ForeignVariableMark>(name)
+                    && settings::Role::SERVICES.into_iter().any(has))
         };
         environment.retain(|name, _| !name.to_str().is_some_and(is_setting));
         self.environment = environment;
@@ -225,15 +235,15 @@ impl Startup {
 
     /// Settles the ports that no setting names: free ones if the gateway is to get a free port, and
     /// otherwise those of the last start.
-    fn choose_ports(&mut self, sources: &mut Sources) -> anyhow::Result<()> {
+    fn choose_ports(&mut self, sources: &mut SettingSources) -> anyhow::Result<()> {
         let is_named = |name| sources.get(settings::Role::Launcher, name).is_some();
         let has_port = is_named("GATEWAY_PORT");
         let has_registry_port = is_named("REGISTRY_PORT");
-        let wants_free_ports = self.port == ANY_PORT;
+        let wants_free_ports = self.gateway_port == ANY_PORT;
 
         if let Some([port, registry_port]) = self.site.ports(sources) {
             if !has_port {
-                self.port = port;
+                self.gateway_port = port;
             }
             if !has_registry_port {
                 self.registry_port = registry_port;
@@ -251,7 +261,7 @@ impl Startup {
             }
         }
 
-        for port in [&mut self.port, &mut self.registry_port] {
+        for port in [&mut self.gateway_port, &mut self.registry_port] {
             if *port == ANY_PORT {
                 anyhow::ensure!(
                     !self.site.docker,
@@ -266,7 +276,7 @@ impl Startup {
 
     /// Prints progress, unless `--silent` or `--json` was given.
     pub(crate) fn note(&self, text: &str) {
-        if !self.silent && !self.output.json {
+        if !self.is_silent && !self.output.json {
             output::note(text);
         }
     }

@@ -9,14 +9,14 @@ use std::{
 
 use anyhow::ensure;
 use axolotl_client::output;
-use axolotl_settings::Sources;
+use axolotl_settings::SettingSources;
 use rustix::process::Signal;
 use tokio::time::sleep;
 
 use crate::local::{
     self,
-    home::{Home, Lock},
-    members::{self, Member, Role},
+    home::{ChainHome, HomeLock},
+    members::{self, ChainProcess, ProcessRole},
     site,
 };
 
@@ -33,17 +33,20 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 ///
 /// # Errors
 /// When something uses the home that cannot be stopped from here.
-pub(crate) async fn stop(home: &Home, is_silent: bool) -> anyhow::Result<bool> {
+pub(crate) async fn stop(home: &ChainHome, is_silent: bool) -> anyhow::Result<bool> {
     home.check_readable()?;
-    terminate(home, &[Role::Supervisor]).await;
+    terminate(home, &[ProcessRole::Supervisor]).await;
 
     // Resume every process, because a suspended process cannot shut down.
-    let running = members::of(home);
+    let running = members::of_home(home);
     for member in &running {
         member.signal(Signal::CONT);
     }
 
-    if let Some(registry) = running.iter().find(|member| member.role == Role::Registry) {
+    if let Some(registry) = running
+        .iter()
+        .find(|member| member.role == ProcessRole::Registry)
+    {
         if !is_silent {
             output::note("Stopping the nodes …");
         }
@@ -52,19 +55,19 @@ pub(crate) async fn stop(home: &Home, is_silent: bool) -> anyhow::Result<bool> {
             // replica, which would end all healing.
         } else if local::command(registry, "/shutdown").await.is_err() {
             output::note("the registry did not shut its nodes down; they are stopped directly");
-        } else if !wait_for_exit(home, &[Role::Node], STOP_TIMEOUT).await {
+        } else if !wait_for_exit(home, &[ProcessRole::Node], STOP_TIMEOUT).await {
             output::note("some nodes did not stop in time; they are stopped directly");
         }
 
         // Stop the registry before any remaining nodes, which it would otherwise restart.
-        terminate(home, &[Role::Registry]).await;
+        terminate(home, &[ProcessRole::Registry]).await;
     }
 
-    let has_running_nodes = members::of(home)
+    let has_running_nodes = members::of_home(home)
         .iter()
-        .any(|member| member.role == Role::Node);
+        .any(|member| member.role == ProcessRole::Node);
     if has_running_nodes {
-        terminate(home, &[Role::Node]).await;
+        terminate(home, &[ProcessRole::Node]).await;
 
         // A node that exits gracefully leaves a `stopped` marker, and a registry never restarts
         // such a node. Remove the markers, because nobody asked for these nodes to stay stopped.
@@ -77,14 +80,17 @@ pub(crate) async fn stop(home: &Home, is_silent: bool) -> anyhow::Result<bool> {
         }
     }
 
-    terminate(home, &[Role::Gateway]).await;
+    terminate(home, &[ProcessRole::Gateway]).await;
     if !running.is_empty() {
         // `/proc` stops describing an exiting process before its locks are released.
-        wait_until(KILL_TIMEOUT, || members::strangers(home).is_empty()).await;
+        wait_until(KILL_TIMEOUT, || members::foreign_users(home).is_empty()).await;
     }
 
-    let mut remaining: Vec<String> = members::of(home).iter().map(Member::to_string).collect();
-    remaining.extend(members::strangers(home));
+    let mut remaining: Vec<String> = members::of_home(home)
+        .iter()
+        .map(ChainProcess::to_string)
+        .collect();
+    remaining.extend(members::foreign_users(home));
     ensure!(
         remaining.is_empty(),
         "{} is still in use; nothing was removed:\n{}\nStop that where it was started, or as its user, then run this again",
@@ -95,9 +101,9 @@ pub(crate) async fn stop(home: &Home, is_silent: bool) -> anyhow::Result<bool> {
 }
 
 /// Waits until no process with one of `roles` runs. Returns whether they all exited in time.
-async fn wait_for_exit(home: &Home, roles: &[Role], timeout: Duration) -> bool {
-    let has_role = |member: &Member| roles.contains(&member.role);
-    wait_until(timeout, || !members::of(home).iter().any(has_role)).await
+async fn wait_for_exit(home: &ChainHome, roles: &[ProcessRole], timeout: Duration) -> bool {
+    let has_role = |member: &ChainProcess| roles.contains(&member.role);
+    wait_until(timeout, || !members::of_home(home).iter().any(has_role)).await
 }
 
 /// Waits for a condition. Returns whether it held in time.
@@ -113,9 +119,9 @@ async fn wait_until(timeout: Duration, holds: impl Fn() -> bool) -> bool {
 }
 
 /// Stops the processes with one of `roles`: with SIGTERM, and with SIGKILL if they do not exit.
-pub(super) async fn terminate(home: &Home, roles: &[Role]) {
+pub(super) async fn terminate(home: &ChainHome, roles: &[ProcessRole]) {
     for (signal, timeout) in [(Signal::TERM, STOP_TIMEOUT), (Signal::KILL, KILL_TIMEOUT)] {
-        for member in members::of(home) {
+        for member in members::of_home(home) {
             if roles.contains(&member.role) {
                 member.signal(signal);
                 member.signal(Signal::CONT);
@@ -129,11 +135,11 @@ pub(super) async fn terminate(home: &Home, roles: &[Role]) {
 
 /// Returns whether the home's registry is a replica that must not shut the chain down, because the
 /// home has no nodes, or other replicas may be managing them.
-async fn runs_shared_registry(home: &Home) -> bool {
-    let Some(replica) = members::find(home, Role::Registry).filter(is_replica) else {
+async fn runs_shared_registry(home: &ChainHome) -> bool {
+    let Some(replica) = members::find(home, ProcessRole::Registry).filter(is_replica) else {
         return false;
     };
-    if members::find(home, Role::Node).is_none() {
+    if members::find(home, ProcessRole::Node).is_none() {
         return true;
     }
 
@@ -149,21 +155,24 @@ async fn runs_shared_registry(home: &Home) -> bool {
 
 /// Returns whether a registry's store is in etcd. The witness file proves it, because a registry
 /// with a local store refuses to start if that file exists.
-fn is_replica(registry: &Member) -> bool {
-    registry.directory.join("store_witness.json").exists()
+fn is_replica(registry: &ChainProcess) -> bool {
+    registry
+        .data_dir_or_home
+        .join("store_witness.json")
+        .exists()
 }
 
 /// Stops a chain, removes it if `wipe`, and says what was done.
 ///
 /// # Errors
 /// As [`stop`], and when the home was not made by `axolotl up`.
-pub(super) async fn down(home: &Home, wipe: bool) -> anyhow::Result<()> {
+pub(super) async fn down(home: &ChainHome, wipe: bool) -> anyhow::Result<()> {
     let lock = home.lock("stop")?;
     let path = home.path().display();
 
     if runs_shared_registry(home).await {
-        terminate(home, &[Role::Supervisor]).await;
-        terminate(home, &[Role::Registry, Role::Gateway]).await;
+        terminate(home, &[ProcessRole::Supervisor]).await;
+        terminate(home, &[ProcessRole::Registry, ProcessRole::Gateway]).await;
         output::print(
             "Stopped this registry replica. The chain keeps running; `axolotl registry shutdown` on another replica stops its nodes.\n",
         )?;
@@ -171,21 +180,21 @@ pub(super) async fn down(home: &Home, wipe: bool) -> anyhow::Result<()> {
             return Ok(());
         }
         ensure!(
-            members::of(home).is_empty(),
+            members::of_home(home).is_empty(),
             "{path} holds running nodes, which other replicas may manage; nothing was removed"
         );
     }
 
     let had_processes = stop(home, false)
         .await
-        .inspect_err(|_| lock.iter().for_each(Lock::withdraw))?;
+        .inspect_err(|_| lock.iter().for_each(HomeLock::clear_operation))?;
     if had_processes {
         output::print("Stopped; no process is left.\n")?;
     } else {
         output::print(&format!("Nothing was running: no process of {path}.\n"))?;
         let others: Vec<String> = members::all()
             .into_iter()
-            .filter(|other| other.role == Role::Registry)
+            .filter(|other| other.role == ProcessRole::Registry)
             .map(|other| other.to_string())
             .collect();
         if !others.is_empty() {
@@ -240,12 +249,12 @@ pub(super) async fn down(home: &Home, wipe: bool) -> anyhow::Result<()> {
 /// Refuses to stop the chain in the default home if the given settings file seems to belong to
 /// another chain.
 pub(super) fn check_default_home_is_intended(
-    home: &Home,
-    sources: &Sources,
+    home: &ChainHome,
+    sources: &SettingSources,
     wipe: bool,
 ) -> anyhow::Result<()> {
     let Some(file) = sources
-        .config
+        .config_file
         .as_ref()
         .filter(|file| !site::remembers(home, &file.path))
     else {
@@ -257,7 +266,7 @@ pub(super) fn check_default_home_is_intended(
         .iter()
         .find(|chain| chain.remembers(&file.path))
     {
-        anyhow::bail!(output::Usage(format!(
+        anyhow::bail!(output::UsageError(format!(
             "{path} started a chain in another home; to stop that, add {chain}"
         )));
     }
@@ -265,14 +274,14 @@ pub(super) fn check_default_home_is_intended(
     let differs = |name, port: u16| {
         file.entries
             .iter()
-            .any(|entry| entry.name == name && entry.value != port.to_string())
+            .any(|entry| entry.variable_name == name && entry.value != port.to_string())
     };
     let has_other_ports = home.description().is_some_and(|saved| {
         differs("GATEWAY_PORT", saved.port) || differs("REGISTRY_PORT", saved.registry_port)
     });
     ensure!(
         !(wipe && has_other_ports),
-        output::Usage(format!(
+        output::UsageError(format!(
             "{path} has other ports than the chain in {}; name the chain to delete with --home",
             home.quoted()
         ))

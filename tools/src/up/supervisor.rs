@@ -8,11 +8,11 @@ use std::{process::Stdio, time::Duration};
 
 use anyhow::{Context, ensure};
 use axolotl_client::{
-    http::{ask_here, client_of},
+    http::{client_with_token, get_local},
     output,
 };
 use axolotl_registry::runtime::ProcessHandle;
-use axolotl_service::{http_client::Trust, log_files};
+use axolotl_service::{http_client::TlsTrust, log_files};
 use futures::future::join_all;
 use humantime::format_duration;
 use rustix::process::Signal;
@@ -21,11 +21,11 @@ use tokio::{
     time::{Instant, sleep, sleep_until},
 };
 
-use super::liveness::{Liveness, PROBES_PER_TIMEOUT, Probe};
+use super::liveness::{LivenessProbeOutcome, PROBES_PER_TIMEOUT, ServiceLiveness};
 use crate::local::{
-    home::Home,
-    launch::{Environment, Launch},
-    members::{self, HOME_VARIABLE, Member, Role},
+    home::ChainHome,
+    launch::{Environment, ProcessSpec},
+    members::{self, ChainProcess, HOME_VARIABLE, ProcessRole},
 };
 
 /// Interval at which a process is polled if its exit cannot be awaited.
@@ -33,16 +33,20 @@ const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Starts the supervisor of a home, and waits until it has found the services.
 pub(super) async fn spawn(
-    home: &Home,
+    home: &ChainHome,
     environment: &Environment,
     liveness_timeout: Duration,
 ) -> anyhow::Result<()> {
     let timeout = format!("--liveness-timeout={}", format_duration(liveness_timeout));
-    let mut launch = Launch::own(&["supervise", &timeout], environment.clone(), home.path())?;
-    launch.set(HOME_VARIABLE, home.path());
+    let mut launch =
+        ProcessSpec::of_subcommand(&["supervise", &timeout], environment.clone(), home.path())?;
+    launch.set_variable(HOME_VARIABLE, home.path());
 
-    let log = Role::Supervisor.log(home);
-    let child = launch.background(&log)?.stdout(Stdio::piped()).spawn();
+    let log = ProcessRole::Supervisor.log(home);
+    let child = launch
+        .background_command(&log)?
+        .stdout(Stdio::piped())
+        .spawn();
     let stdout = child.context("starting the supervisor")?.stdout;
 
     // The supervisor prints a line once it has found the services.
@@ -56,15 +60,15 @@ pub(super) async fn spawn(
 }
 
 /// Supervises the services that run in a home, until none is left to restart.
-pub(super) async fn run(home: &Home, liveness_timeout: Duration) -> anyhow::Result<()> {
+pub(super) async fn run(home: &ChainHome, liveness_timeout: Duration) -> anyhow::Result<()> {
     let probe_interval = liveness_timeout / PROBES_PER_TIMEOUT;
     let supervisor = Supervisor {
         home,
-        http: client_of(Trust::Everybody, None, probe_interval)?,
+        http: client_with_token(TlsTrust::Everybody, None, probe_interval)?,
         probe_interval,
     };
-    let mut services = members::of(home);
-    services.retain(|member| Role::SERVICES.contains(&member.role));
+    let mut services = members::of_home(home);
+    services.retain(|member| ProcessRole::SERVICES.contains(&member.role));
 
     // Ignore a failure to print: an `up` that was interrupted has closed the pipe.
     let _ = output::print("ready\n");
@@ -79,7 +83,7 @@ pub(super) async fn run(home: &Home, liveness_timeout: Duration) -> anyhow::Resu
 }
 
 struct Supervisor<'a> {
-    home: &'a Home,
+    home: &'a ChainHome,
     http: reqwest::Client,
     /// Interval and timeout of probes.
     probe_interval: Duration,
@@ -87,10 +91,10 @@ struct Supervisor<'a> {
 
 impl Supervisor<'_> {
     /// Restarts a service whenever it exits or hangs, until it must not be restarted.
-    async fn keep_running(&self, mut service: Member) {
+    async fn keep_running(&self, mut service: ChainProcess) {
         let role = service.role;
-        let launch = service.launch.clone();
-        let mut liveness = Liveness::default();
+        let launch = service.process_spec.clone();
+        let mut liveness = ServiceLiveness::default();
 
         loop {
             tracing::info!(pid = service.pid, "supervising the {role}");
@@ -113,9 +117,9 @@ impl Supervisor<'_> {
                 }
 
                 // Somebody may have started the service by hand in the meantime.
-                let replacement = members::of(self.home)
+                let replacement = members::of_home(self.home)
                     .into_iter()
-                    .find(|other| other.address == service.address);
+                    .find(|other| other.service_address == service.service_address);
                 if let Some(replacement) = replacement {
                     break replacement;
                 }
@@ -129,7 +133,7 @@ impl Supervisor<'_> {
         }
     }
 
-    fn may_restart(&self, service: &Member) -> bool {
+    fn may_restart(&self, service: &ChainProcess) -> bool {
         // The `down` of an earlier release stops the chain without stopping the supervisor.
         if !self.home.path().exists() || self.home.is_stopped() {
             tracing::info!("not restarting the {}: the chain was stopped", service.role);
@@ -138,7 +142,7 @@ impl Supervisor<'_> {
 
         // A registry without a store would create a new authority key, which a restore then refuses
         // to overwrite.
-        if service.role == Role::Registry && !self.home.has_store() {
+        if service.role == ProcessRole::Registry && !self.home.has_store() {
             tracing::error!(
                 "not restarting the registry: its store is gone; `axolotl up` explains how to restore it"
             );
@@ -148,25 +152,25 @@ impl Supervisor<'_> {
     }
 
     /// Probes a service, and returns once it counts as hung.
-    async fn wait_for_hang(&self, service: &Member, liveness: &mut Liveness) {
+    async fn wait_for_hang(&self, service: &ChainProcess, liveness: &mut ServiceLiveness) {
         while !liveness.is_hung() {
             let next_probe_at = Instant::now() + self.probe_interval;
 
             // Probe /readyz because, unlike /livez, it takes the lock on the service's state. The
             // status code of the response does not matter.
-            let (_, response) = ask_here(&self.http, service.address, "/readyz").await;
+            let (_, response) = get_local(&self.http, service.service_address, "/readyz").await;
             liveness.record(match response {
-                Err(error) if error.is_timeout() => Probe::TimedOut,
-                Err(error) if error.is_connect() => Probe::NotListening,
-                _ => Probe::Responded,
+                Err(error) if error.is_timeout() => LivenessProbeOutcome::TimedOut,
+                Err(error) if error.is_connect() => LivenessProbeOutcome::NotListening,
+                _ => LivenessProbeOutcome::Responded,
             });
             sleep_until(next_probe_at).await;
         }
     }
 }
 
-async fn wait_for_exit(service: &Member) {
-    if let Ok(Some(process)) = ProcessHandle::open(service.pid, service.started) {
+async fn wait_for_exit(service: &ChainProcess) {
+    if let Ok(Some(process)) = ProcessHandle::open(service.pid, service.start_time_ticks) {
         process.exited().await;
     }
     while service.is_alive() {

@@ -6,12 +6,14 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use axolotl_client::{http::client_of, json_rpc::JsonRpc, output, registry::RegistryClient};
+use axolotl_client::{
+    http::client_with_token, json_rpc::JsonRpcClient, output, registry::RegistryClient,
+};
 use axolotl_common::registry_api::Event;
-use axolotl_service::{http_client::Trust, rpc_access::read_client_token};
+use axolotl_service::{http_client::TlsTrust, rpc_access::read_client_token};
 use serde_json::json;
 
-use super::start::Started;
+use super::start::StartedProcessChain;
 use crate::{
     local,
     status::{self, gateway::GatewayStatus},
@@ -28,11 +30,11 @@ const MAX_BLOCKS: u64 = 100;
 const SHOWN_DECISIONS: usize = 5;
 
 /// The live table's clients, and what it needs to remember between redraws.
-pub(super) struct Table {
+pub(super) struct LiveStatusTable {
     registry: RegistryClient,
-    gateway: SocketAddr,
-    rpc: Option<JsonRpc>,
-    colours: bool,
+    gateway_address: SocketAddr,
+    gateway_rpc: Option<JsonRpcClient>,
+    has_colours: bool,
     /// Whether the output is a terminal, which can be redrawn. Otherwise only new decisions are
     /// printed.
     is_terminal: bool,
@@ -42,19 +44,23 @@ pub(super) struct Table {
     newest_decision_id: u64,
 }
 
-impl Table {
-    pub(super) fn new(started: &Started, colours: bool) -> anyhow::Result<Self> {
+impl LiveStatusTable {
+    pub(super) fn new(started: &StartedProcessChain, colours: bool) -> anyhow::Result<Self> {
         let gateway = &started.services.gateway;
-        let token_file = gateway.launch.option("--token-file", "GATEWAY_TOKEN_FILE");
+        let token_file = gateway
+            .process_spec
+            .option("--token-file", "GATEWAY_TOKEN_FILE");
         let token = token_file
-            .and_then(|file| read_client_token(&gateway.launch.directory.join(file)).ok());
-        let http = client_of(Trust::Everybody, token.as_ref(), CALL_TIMEOUT).ok();
+            .and_then(|file| read_client_token(&gateway.process_spec.working_dir.join(file)).ok());
+        let http = client_with_token(TlsTrust::Everybody, token.as_ref(), CALL_TIMEOUT).ok();
 
         Ok(Self {
             registry: local::client(&started.services.registry)?.with_timeout(CALL_TIMEOUT),
-            gateway: gateway.address,
-            rpc: http.and_then(|http| JsonRpc::over(http, &started.chain.gateway_url).ok()),
-            colours,
+            gateway_address: gateway.service_address,
+            gateway_rpc: http.and_then(|http| {
+                JsonRpcClient::with_http_client(http, &started.chain.gateway_url).ok()
+            }),
+            has_colours: colours,
             is_terminal: std::io::stdout().is_terminal(),
             lines_drawn: 0,
             last_height_sample: None,
@@ -92,8 +98,8 @@ impl Table {
             return output::print(&new_decisions);
         }
 
-        let gateway = GatewayStatus::local(self.gateway, CALL_TIMEOUT).await?;
-        let mut text = status::render(&status, Some(&gateway), SystemTime::now(), self.colours);
+        let gateway = GatewayStatus::local(self.gateway_address, CALL_TIMEOUT).await?;
+        let mut text = status::render(&status, Some(&gateway), SystemTime::now(), self.has_colours);
         text.push_str(&format!(
             "\n{rate:.0} transactions/s; Ctrl-C stops the chain\n"
         ));
@@ -116,7 +122,9 @@ impl Table {
 
     /// Returns the transactions per second since the last call.
     async fn transaction_rate(&mut self) -> f64 {
-        let Some(rpc) = &self.rpc else { return 0.0 };
+        let Some(rpc) = &self.gateway_rpc else {
+            return 0.0;
+        };
         let Ok(height) = rpc.block_number().await else {
             return 0.0;
         };

@@ -11,12 +11,12 @@ use axolotl_files::{copy_text, create_private_dir};
 use axolotl_genesis::{read_template, warn_of, warn_of_deployer};
 use axolotl_ledger::{
     TemplateFile, findings_in,
-    standard_contracts::{self, Selection},
+    standard_contracts::{self, StandardContractSelection},
 };
-use axolotl_settings::{Role, Sources};
+use axolotl_settings::{Role, SettingSources};
 use axolotl_storage::genesis_file::is_large;
 
-use super::{Startup, docker};
+use super::{StartupOptions, docker};
 use crate::local::home::PIPED_TEMPLATE;
 
 /// The rate at which the registry and the validators read and store a large template, on two shared
@@ -28,9 +28,12 @@ const BYTES_PER_SECOND: u64 = 256 << 10;
 ///
 /// # Errors
 /// When the pipe is empty, or cannot be copied.
-pub(super) fn locate(args: &mut Startup, sources: &mut Sources) -> anyhow::Result<()> {
+pub(super) fn locate(
+    args: &mut StartupOptions,
+    sources: &mut SettingSources,
+) -> anyhow::Result<()> {
     let Some(file) = args
-        .genesis
+        .genesis_path
         .as_deref()
         .filter(|file| !file.as_os_str().is_empty())
     else {
@@ -53,14 +56,14 @@ pub(super) fn locate(args: &mut Startup, sources: &mut Sources) -> anyhow::Resul
                     file.display()
                 );
             }
-            args.genesis = Some(copy);
+            args.genesis_path = Some(copy);
         }
         Err(error) if error.kind() == ErrorKind::NotFound && has_chain(args, sources)? => {
             output::note(&format!(
                 "warning: {} is gone; the chain keeps the genesis that it was created with",
                 file.display()
             ));
-            args.genesis = None;
+            args.genesis_path = None;
             args.is_template_lost = true;
             sources.set("GENESIS_TEMPLATE_FILE", String::new());
         }
@@ -69,7 +72,7 @@ pub(super) fn locate(args: &mut Startup, sources: &mut Sources) -> anyhow::Resul
     Ok(())
 }
 
-fn has_chain(args: &Startup, sources: &Sources) -> anyhow::Result<bool> {
+fn has_chain(args: &StartupOptions, sources: &SettingSources) -> anyhow::Result<bool> {
     if args.site.docker {
         return docker::start::has_chain(sources);
     }
@@ -89,7 +92,7 @@ pub(super) fn loading_time(file: Option<&Path>) -> Duration {
 /// # Errors
 /// When the chain was made from another template, or no chain may be made from this one.
 pub(super) fn check(
-    args: &Startup,
+    args: &StartupOptions,
     file: Option<&Path>,
     chain: Option<&GenesisDocument>,
 ) -> anyhow::Result<()> {
@@ -100,13 +103,13 @@ pub(super) fn check(
     check_chain_id(args, file, chain)?;
 
     let contracts = args
-        .plan
+        .role_settings
         .text(Role::Registry, "STANDARD_CONTRACTS")
-        .map(|text| text.parse::<Selection>())
+        .map(|text| text.parse::<StandardContractSelection>())
         .transpose()
         .map_err(|why| anyhow::anyhow!("--standard-contracts: {why}"))?
         .unwrap_or_default();
-    if contracts == Selection::All && chain.is_none() {
+    if contracts == StandardContractSelection::All && chain.is_none() {
         warn_of_deployer();
     }
     ensure!(
@@ -145,11 +148,11 @@ pub(super) fn check(
 
 /// Checks `--chain-id`, if it was given, against the template and the existing chain.
 fn check_chain_id(
-    args: &Startup,
+    args: &StartupOptions,
     file: Option<&Path>,
     chain: Option<&GenesisDocument>,
 ) -> anyhow::Result<()> {
-    let Some(wanted) = args.plan.text(Role::Registry, "DEV_CHAIN_ID") else {
+    let Some(wanted) = args.role_settings.text(Role::Registry, "DEV_CHAIN_ID") else {
         return Ok(());
     };
     ensure!(
@@ -176,7 +179,12 @@ pub(super) fn compare(
     let Some(chain) = chain else {
         let warnings = template.for_new_chain();
         warn_of(&warnings.map_err(|error| anyhow::anyhow!("{}: {error}", file.display()))?);
-        if template.spec.genesis.axolotl().has_development_defaults {
+        if template
+            .provisional_spec
+            .genesis
+            .axolotl()
+            .has_development_defaults
+        {
             output::note(
                 "warning: this is the genesis of a development chain. Everybody knows the keys of the development accounts: \
                  never use this chain for anything of value",

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, fs, path::Path};
 
 use axolotl_settings::{
     Launcher, Role,
-    marks::{Chart, Foreign, Input},
+    marks::{ForeignVariableMark, HelmValueMark, InputFileMark},
     plan::nodes_inherit,
 };
 
@@ -75,7 +75,7 @@ fn the_compose_file_and_the_chart_list_the_declared_settings() {
     let catalogue = catalogue();
     let names = |role| {
         catalogue
-            .of(role)
+            .settings_of(role)
             .map(|(name, _)| name)
             .collect::<BTreeSet<_>>()
     };
@@ -89,7 +89,7 @@ fn the_compose_file_and_the_chart_list_the_declared_settings() {
             Role::Gateway if *name == "GATEWAY_PORT" => false,
             // The registry gets the nodes' list too.
             Role::Registry if nodes_inherit(&catalogue, name) || *name == "NODE_ENV" => false,
-            _ => !Launcher::Compose.decides(&catalogue, role, name),
+            _ => !Launcher::Compose.overrides_setting(&catalogue, role, name),
         });
         own.extend((role != Role::Registry).then_some("NODE_ENV"));
         check(
@@ -102,7 +102,7 @@ fn the_compose_file_and_the_chart_list_the_declared_settings() {
     }
     let others = all
         .difference(&passed)
-        .filter(|name| !catalogue.is::<Foreign>(name));
+        .filter(|name| !catalogue.has_mark::<ForeignVariableMark>(name));
     check(
         COMPOSE,
         "&other-settings",
@@ -111,7 +111,7 @@ fn the_compose_file_and_the_chart_list_the_declared_settings() {
     );
     let files = passed
         .iter()
-        .filter(|name| catalogue.is::<Input>(name) && **name != OPTIONAL_MOUNT);
+        .filter(|name| catalogue.has_mark::<InputFileMark>(name) && **name != OPTIONAL_MOUNT);
     check(
         COMPOSE,
         &format!("- ${{{OPTIONAL_MOUNT}"),
@@ -121,7 +121,7 @@ fn the_compose_file_and_the_chart_list_the_declared_settings() {
     check_copy(COMPOSE, "docker-compose.yml");
 
     let of_chart = all.iter().filter_map(|name| {
-        let Chart(value) = catalogue.mark(name)?;
+        let HelmValueMark(value) = catalogue.mark(name)?;
         Some(format!(
             "{}: {}",
             name.to_lowercase(),
@@ -163,7 +163,10 @@ fn the_compose_file_of_a_follower_lists_the_settings_that_a_follower_uses() {
     ];
 
     let catalogue = catalogue();
-    let mut names: BTreeSet<&str> = catalogue.of(Role::Node).map(|(name, _)| name).collect();
+    let mut names: BTreeSet<&str> = catalogue
+        .settings_of(Role::Node)
+        .map(|(name, _)| name)
+        .collect();
     names.retain(|name| !FIXED_IN_CONTAINER.contains(name) && !FOR_PEERS_ONLY.contains(name));
     check(
         COMPOSE,
@@ -172,7 +175,7 @@ fn the_compose_file_of_a_follower_lists_the_settings_that_a_follower_uses() {
         names.iter().map(|name| format!("  {name}:")),
     );
 
-    names.retain(|name| catalogue.is::<Input>(name));
+    names.retain(|name| catalogue.has_mark::<InputFileMark>(name));
     check(
         COMPOSE,
         "- follower-settings:/volumes/node",

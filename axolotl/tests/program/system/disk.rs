@@ -3,7 +3,7 @@
 
 use alloy_primitives::keccak256;
 use anyhow::{Context, ensure};
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 
 use crate::{
     chain::{Call, Solo},
@@ -18,7 +18,7 @@ fn resize(disk: &Tmpfs, size: &str) -> anyhow::Result<()> {
 
 /// Sends transactions of 100 kB, each after the receipt of the one before, until the node is gone;
 /// gives how many were acknowledged.
-async fn fill(rpc: &JsonRpc, first: u64) -> anyhow::Result<u64> {
+async fn fill(rpc: &JsonRpcClient, first: u64) -> anyhow::Result<u64> {
     for nonce in first.. {
         let raw = Call::data(1, nonce, 100_000).sign()?;
         let hash = keccak256(&raw);
@@ -72,7 +72,7 @@ async fn a_full_disk_stops_the_node_and_it_restarts_once_space_is_freed() -> any
         node.goes_on(3).await?;
         node.stop(&solo.data).await?;
         // One that was sent and not acknowledged may be in the chain.
-        let sender = axolotl_client::accounts::Account::dev(1).address();
+        let sender = axolotl_client::accounts::SigningAccount::dev(1).address();
         let node = solo.start().spawn()?;
         acknowledged = until("the nonce", async || {
             Ok(node.rpc().await?.nonce(sender).await?)
@@ -86,7 +86,8 @@ async fn a_full_disk_stops_the_node_and_it_restarts_once_space_is_freed() -> any
 }
 
 #[tokio::test]
-async fn a_first_start_without_room_leaves_nothing_in_the_way() -> anyhow::Result<()> {
+async fn a_first_start_on_a_full_disk_fails_and_succeeds_once_there_is_space() -> anyhow::Result<()>
+{
     let home = tempfile::tempdir()?;
     let elsewhere = tempfile::tempdir()?;
     let solo = Solo::new(elsewhere.path())?;

@@ -11,7 +11,7 @@ use std::{
 
 type Client = Option<IpAddr>;
 
-struct Entry<T> {
+struct FilterTableEntry<T> {
     client: Client,
     size_bytes: usize,
     filter: T,
@@ -19,14 +19,14 @@ struct Entry<T> {
 }
 
 /// Filters by id.
-pub(super) struct Table<T> {
-    entries: HashMap<u128, Entry<T>>,
+pub(super) struct FilterTable<T> {
+    entries: HashMap<u128, FilterTableEntry<T>>,
     max_filters: usize,
     max_bytes: usize,
     idle_timeout: Duration,
 }
 
-impl<T: Clone> Table<T> {
+impl<T: Clone> FilterTable<T> {
     /// Creates an empty table. A filter expires once it has not been used for `idle_timeout`.
     pub(super) fn new(max_filters: usize, max_bytes: usize, idle_timeout: Duration) -> Self {
         Self {
@@ -48,9 +48,9 @@ impl<T: Clone> Table<T> {
     ) {
         self.expire(now);
 
-        let entry = Entry {
+        let entry = FilterTableEntry {
             client,
-            size_bytes: size_of::<Entry<T>>() + filter_bytes,
+            size_bytes: size_of::<FilterTableEntry<T>>() + filter_bytes,
             filter,
             last_used_at: now,
         };

@@ -8,7 +8,7 @@ fn read(text: &str) -> Result<LogQuery, RpcError> {
 }
 
 #[test]
-fn queries_are_read_in_every_form() {
+fn log_queries_parse_with_block_ranges_block_hashes_address_lists_and_topic_wildcards() {
     let address = Address::repeat_byte(1);
     let [a, b] = [B256::repeat_byte(0xaa), B256::repeat_byte(0xbb)];
     let query = read(&format!(
@@ -17,7 +17,7 @@ fn queries_are_read_in_every_form() {
         .unwrap();
     assert_eq!(
         query.blocks,
-        Blocks::Range(BlockParam::Number(1), BlockParam::Latest)
+        LogQueryBlocks::Range(BlockParam::Number(1), BlockParam::Latest)
     );
     assert!(query.addresses.contains(&address));
     let sizes: Vec<usize> = query.topics.iter().map(Vec::len).collect();
@@ -29,7 +29,7 @@ fn queries_are_read_in_every_form() {
         "{{\"blockHash\":\"{a}\",\"address\":[\"{address}\"]}}"
     ))
     .unwrap();
-    assert_eq!(hash.blocks, Blocks::One(a));
+    assert_eq!(hash.blocks, LogQueryBlocks::One(a));
     assert!(read("{}").is_ok());
 }
 

@@ -12,7 +12,7 @@ fn first<T: for<'a> Deserialize<'a>>(text: &str) -> Result<T, String> {
 }
 
 #[test]
-fn quantities_are_strict() {
+fn quantities_must_be_0x_prefixed_hex_of_at_most_64_bits_without_leading_zeros() {
     assert_eq!(first::<Quantity>("\"0x0\""), Ok(Quantity(0)));
     assert_eq!(first::<Quantity>("\"\""), Ok(Quantity(0)));
     assert_eq!(
@@ -40,7 +40,7 @@ fn quantities_are_strict() {
 }
 
 #[test]
-fn data_are_strict() {
+fn hex_data_of_odd_length_and_addresses_of_the_wrong_length_are_refused() {
     assert_eq!(first::<Data>("\"0x\""), Ok(Data(Bytes::new())));
     assert!(first::<Data>("\"0x1\"").unwrap_err().contains("odd length"));
     assert!(
@@ -57,7 +57,7 @@ fn data_are_strict() {
 }
 
 #[test]
-fn storage_keys_are_lenient() {
+fn storage_keys_may_be_short_or_lack_the_0x_prefix() {
     let read = |text: &str| Slot(text.into()).read().map_err(|e| e.to_string());
     for (text, length) in [("0x1", 1), ("1", 1), ("0x0001", 2)] {
         assert_eq!(read(text), Ok((B256::with_last_byte(1), length)));
@@ -75,8 +75,9 @@ fn storage_keys_are_lenient() {
 }
 
 #[test]
-fn counts_are_lenient() {
-    let read = |text: &str| first::<Count>(text).map(|Count(count)| count);
+fn counts_parse_from_integers_and_from_decimal_or_hex_strings() {
+    let read =
+        |text: &str| first::<FeeHistoryBlockCount>(text).map(|FeeHistoryBlockCount(count)| count);
     for text in ["10", "\"10\"", "\"0xa\"", "\"0X0a\"", "\"010\""] {
         assert_eq!(read(text), Ok(10), "{text}");
     }
@@ -87,7 +88,7 @@ fn counts_are_lenient() {
 }
 
 #[test]
-fn blocks_are_named_in_many_ways() {
+fn a_block_parameter_parses_from_a_tag_a_number_a_hash_or_an_object() {
     let hash = B256::repeat_byte(7);
     let table = [
         ("\"latest\"".to_owned(), BlockParam::Latest),

@@ -1,9 +1,9 @@
 use super::*;
 
 #[test]
-fn a_topic_has_the_same_id_on_all_connections_and_a_new_id_when_repeated() {
+fn equal_subscriptions_share_an_id_across_connections_but_not_within_a_connection() {
     let (one, two) = (Subscriber::default(), Subscriber::default());
-    let add = |subscriber: &Subscriber| subscriber.add(&[7], &Topic::NewHeads);
+    let add = |subscriber: &Subscriber| subscriber.add(&[7], &SubscriptionTopic::NewHeads);
     let first = add(&one).unwrap();
     assert_eq!(add(&two).unwrap(), first);
     assert_ne!(add(&one).unwrap(), first);

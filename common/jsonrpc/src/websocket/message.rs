@@ -1,6 +1,8 @@
 //! An answer as WebSocket frames.
 
-use axolotl_service::http_server::websocket::{End, Stop, TextPart, part_head, text_head};
+use axolotl_service::http_server::websocket::{
+    TextFragmentPosition, WebSocketCloseReason, WriterStopReason, part_head, text_head,
+};
 use bytes::Bytes;
 use futures::{
     StreamExt,
@@ -13,16 +15,19 @@ use tokio::io::{AsyncWrite, AsyncWriteExt};
 const MAX_FRAME_BYTES: usize = 16 << 20;
 
 /// The answer to a client's message.
-pub enum Message {
+pub enum WebSocketAnswer {
     /// Complete in memory; sent as one frame if it fits.
     Whole(Vec<Bytes>),
     /// Of unknown length; sent in fragments. An error closes the connection.
-    Streamed(BoxStream<'static, Result<Bytes, End>>),
+    Streamed(BoxStream<'static, Result<Bytes, WebSocketCloseReason>>),
 }
 
-impl Message {
+impl WebSocketAnswer {
     /// Writes the parts, and releases the memory of each.
-    pub(super) async fn write(self, out: &mut (impl AsyncWrite + Unpin)) -> Result<(), Stop> {
+    pub(super) async fn write(
+        self,
+        out: &mut (impl AsyncWrite + Unpin),
+    ) -> Result<(), WriterStopReason> {
         let mut parts = match self {
             Self::Whole(parts) => {
                 let length = parts.iter().map(Bytes::len).sum();
@@ -40,13 +45,14 @@ impl Message {
 
         // Send each part as a fragment. The last part is not known in advance, so an empty fragment
         // ends the message.
-        let mut position = TextPart::First;
+        let mut position = TextFragmentPosition::First;
         while let Some(part) = parts.next().await.transpose()? {
             out.write_all(&part_head(part.len(), position)).await?;
             out.write_all(&part).await?;
-            position = TextPart::Next;
+            position = TextFragmentPosition::Next;
         }
-        out.write_all(&part_head(0, TextPart::Last)).await?;
+        out.write_all(&part_head(0, TextFragmentPosition::Last))
+            .await?;
         Ok(())
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use axolotl_service::http_server::websocket::{CloseCode, End, Stop};
+use axolotl_service::http_server::websocket::{CloseCode, WebSocketCloseReason, WriterStopReason};
 use bytes::Bytes;
 use futures::{StreamExt, stream::BoxStream};
 use serde_json::json;
@@ -14,10 +14,10 @@ use tokio::{
 
 use crate::{
     answers::{AnswerBudget, AnswerBuffer},
-    feed::Feed,
-    notification::Notifier,
+    feed::NotificationFeed,
+    notification::NotificationEncoder,
     source::{EventError, EventSource},
-    subscriptions::{Subscriber, Subscription, Topic},
+    subscriptions::{Subscriber, Subscription, SubscriptionTopic},
 };
 
 /// Pause before a block that could not be read is tried again.
@@ -31,18 +31,18 @@ const MAX_REFUSALS: u32 = 20;
 const MAX_TRANSACTIONS_AT_ONCE: usize = 256;
 
 /// Why there may be something to publish.
-pub(super) enum Wakeup<T> {
+pub(super) enum PublisherWakeup<T> {
     Blocks,
     Transaction(Result<T, RecvError>),
 }
 
 /// The running subscriptions of a connection.
-pub(super) struct Publisher<'a, S: EventSource> {
+pub(super) struct SubscriptionPublisher<'a, S: EventSource> {
     source: &'a S,
     subscriber: &'a Subscriber,
-    feed: &'a Feed,
+    feed: &'a NotificationFeed,
     budget: &'a Arc<AnswerBudget>,
-    max_lag: u64,
+    max_lag_blocks: u64,
     subscriptions: Vec<Subscription>,
     /// Held only while a subscription needs it, like `pool_transactions`, because the gateway polls
     /// nodes for both.
@@ -58,25 +58,28 @@ pub(super) struct Publisher<'a, S: EventSource> {
 }
 
 fn is_pool_subscription(subscription: &Subscription) -> bool {
-    matches!(subscription.topic, Topic::Transactions { .. })
+    matches!(subscription.topic, SubscriptionTopic::Transactions { .. })
 }
 
 fn is_sync_subscription(subscription: &Subscription) -> bool {
-    matches!(subscription.topic, Topic::Syncing)
+    matches!(subscription.topic, SubscriptionTopic::Syncing)
 }
 
-async fn write(parts: &[Bytes], out: &mut (impl AsyncWrite + Unpin)) -> Result<(), Stop> {
+async fn write(
+    parts: &[Bytes],
+    out: &mut (impl AsyncWrite + Unpin),
+) -> Result<(), WriterStopReason> {
     for part in parts {
         out.write_all(part).await?;
     }
     Ok(())
 }
 
-impl<'a, S: EventSource> Publisher<'a, S> {
+impl<'a, S: EventSource> SubscriptionPublisher<'a, S> {
     pub(super) fn new(
         source: &'a S,
         subscriber: &'a Subscriber,
-        feed: &'a Feed,
+        feed: &'a NotificationFeed,
         budget: &'a Arc<AnswerBudget>,
         max_lag: u64,
     ) -> Self {
@@ -85,7 +88,7 @@ impl<'a, S: EventSource> Publisher<'a, S> {
             subscriber,
             feed,
             budget,
-            max_lag,
+            max_lag_blocks: max_lag,
             subscriptions: Vec::new(),
             head_changes: None,
             pool_transactions: None,
@@ -137,7 +140,7 @@ impl<'a, S: EventSource> Publisher<'a, S> {
     }
 
     /// Waits for something to publish. Cancel-safe.
-    pub(super) async fn wait(&mut self) -> Wakeup<S::Transaction> {
+    pub(super) async fn wait(&mut self) -> PublisherWakeup<S::Transaction> {
         let reports_sync = self.subscriptions.iter().any(is_sync_subscription);
         let next_sync_check = self.sync_checked_at + SYNC_CHECK_INTERVAL;
 
@@ -150,9 +153,9 @@ impl<'a, S: EventSource> Publisher<'a, S> {
         };
         let transaction = async { Some(self.pool_transactions.as_mut()?.recv().await) };
         tokio::select! {
-            Some(()) = blocks => Wakeup::Blocks,
-            Some(next) = transaction => Wakeup::Transaction(next),
-            () = sleep_until(next_sync_check), if reports_sync => Wakeup::Blocks,
+            Some(()) = blocks => PublisherWakeup::Blocks,
+            Some(next) = transaction => PublisherWakeup::Transaction(next),
+            () = sleep_until(next_sync_check), if reports_sync => PublisherWakeup::Blocks,
             else => std::future::pending().await,
         }
     }
@@ -160,30 +163,30 @@ impl<'a, S: EventSource> Publisher<'a, S> {
     /// Writes the notifications that are due after a wakeup.
     pub(super) async fn publish(
         &mut self,
-        wakeup: Wakeup<S::Transaction>,
+        wakeup: PublisherWakeup<S::Transaction>,
         out: &mut (impl AsyncWrite + Unpin),
-    ) -> Result<(), Stop> {
+    ) -> Result<(), WriterStopReason> {
         // Drop the subscriptions that the client has ended in the meantime.
         self.update(Vec::new()).await;
 
         match wakeup {
-            Wakeup::Blocks => {
+            PublisherWakeup::Blocks => {
                 self.publish_sync(out).await?;
                 self.publish_blocks(out).await
             }
-            Wakeup::Transaction(first) => self.publish_transactions(first, out).await,
+            PublisherWakeup::Transaction(first) => self.publish_transactions(first, out).await,
         }
     }
 
     /// Returns the lowest block up to the head that a subscription still has to report.
     ///
     /// Ends the connection if the head has moved back, or if the client lags too far.
-    fn next_block(&mut self) -> Result<Option<u64>, End> {
+    fn next_block(&mut self) -> Result<Option<u64>, WebSocketCloseReason> {
         let head = self.source.head().height();
         let previous_head = std::mem::replace(&mut self.last_seen_height, head);
         if head < previous_head {
             let reason = format!("blocks were lost: the chain continues from block {head}");
-            return Err(End::new(CloseCode::Restart, reason));
+            return Err(WebSocketCloseReason::new(CloseCode::Restart, reason));
         }
 
         let next_height = self
@@ -195,16 +198,19 @@ impl<'a, S: EventSource> Publisher<'a, S> {
             .filter(|height| *height <= head);
 
         let lag = head - next_height.unwrap_or(head);
-        let max_lag = self.max_lag;
+        let max_lag = self.max_lag_blocks;
         if lag > max_lag {
             let reason = format!("too slow: {lag} blocks behind, {max_lag} are allowed");
-            return Err(End::new(CloseCode::Policy, reason));
+            return Err(WebSocketCloseReason::new(CloseCode::Policy, reason));
         }
         Ok(next_height)
     }
 
     /// Reports blocks in order of height, until every subscription has reached the head.
-    async fn publish_blocks(&mut self, out: &mut (impl AsyncWrite + Unpin)) -> Result<(), Stop> {
+    async fn publish_blocks(
+        &mut self,
+        out: &mut (impl AsyncWrite + Unpin),
+    ) -> Result<(), WriterStopReason> {
         self.next_read_at = None;
 
         while let Some(height) = self.next_block()? {
@@ -235,7 +241,7 @@ impl<'a, S: EventSource> Publisher<'a, S> {
     }
 
     /// Schedules another attempt to read a block, or ends the connection after too many refusals.
-    fn retry_later(&mut self, error: EventError) -> Result<(), Stop> {
+    fn retry_later(&mut self, error: EventError) -> Result<(), WriterStopReason> {
         if let EventError::Refused(error) = error {
             self.consecutive_refusals += 1;
             if self.consecutive_refusals > MAX_REFUSALS {
@@ -248,7 +254,10 @@ impl<'a, S: EventSource> Publisher<'a, S> {
     }
 
     /// Reports that a sync started or ended.
-    async fn publish_sync(&mut self, out: &mut (impl AsyncWrite + Unpin)) -> Result<(), Stop> {
+    async fn publish_sync(
+        &mut self,
+        out: &mut (impl AsyncWrite + Unpin),
+    ) -> Result<(), WriterStopReason> {
         if !self.subscriptions.iter().any(is_sync_subscription) {
             return Ok(());
         }
@@ -267,7 +276,8 @@ impl<'a, S: EventSource> Publisher<'a, S> {
         );
         for subscription in &self.subscriptions {
             if is_sync_subscription(subscription) {
-                let mut frames = Notifier::new(subscription.id, AnswerBuffer::reply(self.budget));
+                let mut frames =
+                    NotificationEncoder::new(subscription.id, AnswerBuffer::reply(self.budget));
                 frames.push(&state)?;
                 write(&frames.into_parts(), out).await?;
             }
@@ -280,21 +290,21 @@ impl<'a, S: EventSource> Publisher<'a, S> {
         &mut self,
         mut next: Result<S::Transaction, RecvError>,
         out: &mut (impl AsyncWrite + Unpin),
-    ) -> Result<(), Stop> {
+    ) -> Result<(), WriterStopReason> {
         let mut notification_count = 0;
         loop {
             let tx = next.map_err(|error| match error {
                 RecvError::Lagged(missed) => {
                     let reason = format!("too slow: {missed} pending transactions were missed");
-                    End::new(CloseCode::Policy, reason).into()
+                    WebSocketCloseReason::new(CloseCode::Policy, reason).into()
                 }
-                RecvError::Closed => Stop::Broken,
+                RecvError::Closed => WriterStopReason::Broken,
             })?;
 
             for subscription in &self.subscriptions {
-                if let Topic::Transactions { full } = subscription.topic {
+                if let SubscriptionTopic::Transactions { full } = subscription.topic {
                     let mut frames =
-                        Notifier::new(subscription.id, AnswerBuffer::reply(self.budget));
+                        NotificationEncoder::new(subscription.id, AnswerBuffer::reply(self.budget));
                     S::notify_transaction(&tx, full, &mut frames)?;
                     write(&frames.into_parts(), out).await?;
                     notification_count += 1;

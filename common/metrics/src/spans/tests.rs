@@ -1,32 +1,37 @@
 use super::*;
 
-fn stages(spans: &Spans) -> Vec<Stage> {
+fn stages(spans: &SpanCollector) -> Vec<TraceStage> {
     let taken = spans.take(usize::MAX);
     assert!(taken.iter().all(|span| span.start <= span.end), "{taken:?}");
     taken.iter().map(|span| span.stage).collect()
 }
 
 #[test]
-fn a_transaction_is_followed_into_its_block() {
-    let (spans, transaction) = (Spans::new(1.0), [7; 32]);
+fn a_transaction_gets_a_span_for_each_stage_from_rpc_to_commit() {
+    let (spans, transaction) = (SpanCollector::new(1.0), [7; 32]);
     let began = Instant::now();
-    spans.add(transaction, Stage::Rpc, began);
+    spans.add(transaction, TraceStage::Rpc, began);
     spans.pooled(transaction);
     let executed = Instant::now();
     let mut times = BlockTimes {
-        began,
-        executed,
-        is_own: true,
+        started_at: began,
+        executed_at: executed,
+        is_built_locally: true,
     };
     spans.committed([transaction], Some(times), began);
-    let expected = [Stage::Rpc, Stage::Pool, Stage::Proposal, Stage::Commit];
+    let expected = [
+        TraceStage::Rpc,
+        TraceStage::Pool,
+        TraceStage::Proposal,
+        TraceStage::Commit,
+    ];
     assert_eq!(stages(&spans), expected);
     // Another node's block, whose transactions never were in this pool.
-    times.is_own = false;
+    times.is_built_locally = false;
     spans.committed([transaction], Some(times), began);
-    assert_eq!(stages(&spans), [Stage::Execution, Stage::Commit]);
+    assert_eq!(stages(&spans), [TraceStage::Execution, TraceStage::Commit]);
     spans.committed([transaction], None, began);
-    assert_eq!(stages(&spans), [Stage::Commit]);
+    assert_eq!(stages(&spans), [TraceStage::Commit]);
 }
 
 #[test]
@@ -38,13 +43,13 @@ fn the_transaction_hash_decides_what_is_sampled() {
         hash
     };
     for (spans, expected) in [
-        (Spans::default(), 0),
-        (Spans::new(0.0), 0),
-        (Spans::new(0.25), 64),
-        (Spans::new(1.0), 256),
+        (SpanCollector::default(), 0),
+        (SpanCollector::new(0.0), 0),
+        (SpanCollector::new(0.25), 64),
+        (SpanCollector::new(1.0), 256),
     ] {
         for place in 0..=u8::MAX {
-            spans.add(transaction(place), Stage::Rpc, now);
+            spans.add(transaction(place), TraceStage::Rpc, now);
             spans.pooled(transaction(place));
         }
         assert_eq!(spans.take(usize::MAX).len(), expected, "{spans:?}");
@@ -53,9 +58,9 @@ fn the_transaction_hash_decides_what_is_sampled() {
 
 #[test]
 fn spans_beyond_the_queue_limit_are_dropped_and_counted() {
-    let spans = Spans::new(1.0);
+    let spans = SpanCollector::new(1.0);
     for _ in 0..MAX_QUEUED_SPANS + 5 {
-        spans.add([0; 32], Stage::Rpc, Instant::now());
+        spans.add([0; 32], TraceStage::Rpc, Instant::now());
     }
     assert_eq!(spans.dropped(), 5);
     assert_eq!(spans.take(10).len(), 10);
@@ -66,5 +71,5 @@ fn spans_beyond_the_queue_limit_are_dropped_and_counted() {
         spans.pooled(transaction);
     }
     let inner = spans.inner.as_ref().unwrap();
-    assert_eq!(inner.pool_arrivals.lock().len(), MAX_POOL_ARRIVALS);
+    assert_eq!(inner.pool_arrival_times.lock().len(), MAX_POOL_ARRIVALS);
 }

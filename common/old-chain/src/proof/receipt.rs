@@ -7,7 +7,7 @@ use alloy_rlp::Encodable;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{ActualPosition, ProofFault, encode_typed, transaction::ProvenTransaction};
+use super::{ActualTransactionPosition, ProofFault, encode_typed, transaction::ProvenTransaction};
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -60,10 +60,10 @@ impl ReceiptFields {
         &self,
         tx: &ProvenTransaction,
         gas_used_before: U64,
-        position: ActualPosition,
+        position: ActualTransactionPosition,
     ) -> Result<(), ProofFault> {
         position.require("transactionHash", self.transaction_hash == tx.hash)?;
-        position.compare("type", self.kind, U8::from(tx.kind))?;
+        position.compare("type", self.kind, U8::from(tx.tx_type))?;
         position.compare("from", self.from, tx.from)?;
 
         // Early releases of Besu have neither `from` nor `to`.
@@ -100,7 +100,7 @@ impl ReceiptFields {
 pub(super) fn check_all(
     receipts: &mut [Value],
     transactions: &[ProvenTransaction],
-    first_position: ActualPosition,
+    first_position: ActualTransactionPosition,
 ) -> Result<(Vec<Vec<u8>>, BTreeSet<B256>), ProofFault> {
     if receipts.len() != transactions.len() {
         return Err(ProofFault::Root("receipts"));
@@ -113,8 +113,8 @@ pub(super) fn check_all(
     let mut has_dropped_logs = false;
 
     for (index, (json, tx)) in receipts.iter_mut().zip(transactions).enumerate() {
-        let position = ActualPosition {
-            index,
+        let position = ActualTransactionPosition {
+            transaction_index: index,
             ..first_position
         };
         if tx.is_private {
@@ -143,7 +143,7 @@ pub(super) fn check_all(
             }
         }
 
-        encoded.push(receipt.encode(tx.kind));
+        encoded.push(receipt.encode(tx.tx_type));
         gas_used_before = receipt.cumulative_gas_used;
         logs_before += receipt.logs.len();
     }

@@ -7,7 +7,7 @@ use alloy_rlp::Encodable;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{ActualPosition, ProofFault, encode_typed};
+use super::{ActualTransactionPosition, ProofFault, encode_typed};
 
 /// The lowest `v` of a signature without a chain ID.
 const UNPROTECTED_V: u64 = 27;
@@ -143,7 +143,7 @@ impl TransactionFields {
 pub(super) struct ProvenTransaction {
     pub(super) raw: Vec<u8>,
     pub(super) hash: B256,
-    pub(super) kind: u8,
+    pub(super) tx_type: u8,
     pub(super) from: Address,
     pub(super) to: Option<Address>,
     pub(super) nonce: u64,
@@ -155,7 +155,7 @@ pub(super) struct ProvenTransaction {
 impl ProvenTransaction {
     pub(super) fn new(
         json: &Value,
-        position: ActualPosition,
+        position: ActualTransactionPosition,
         base_fee: u64,
     ) -> Result<Self, ProofFault> {
         let fields = TransactionFields::deserialize(json)?;
@@ -176,7 +176,7 @@ impl ProvenTransaction {
         Ok(Self {
             raw,
             hash: fields.hash,
-            kind: fields.kind(),
+            tx_type: fields.kind(),
             from: fields.from,
             to: fields.to,
             nonce: fields.nonce.to(),

@@ -52,7 +52,7 @@ fn alter(leaf: &mut Value) {
 }
 
 #[test]
-fn a_change_to_any_field_is_refused_unless_the_manual_names_it() {
+fn altering_a_block_or_receipt_field_fails_verification_except_for_three_unproven_fields() {
     let unproven = ["/size", "/totalDifficulty", "/isPrivacyMarkerTransaction"];
     let blocks = [recorded("qbft"), recorded("ibft")].concat();
     for sample in blocks.iter().filter(|sample| !sample.receipts.is_empty()) {
@@ -186,7 +186,7 @@ fn each_type_of_transaction_is_encoded_as_it_was_signed() {
 }
 
 #[test]
-fn logs_that_besu_counts_within_their_receipt_are_counted_through_the_block() {
+fn besus_per_receipt_log_indexes_are_renumbered_per_block() {
     let sample = SampleChain::default().next_block(3);
     let mut receipts = json!(sample.receipts);
     for receipt in receipts.as_array_mut().unwrap() {
@@ -199,7 +199,7 @@ fn logs_that_besu_counts_within_their_receipt_are_counted_through_the_block() {
 }
 
 #[test]
-fn the_private_outcome_of_a_transaction_is_not_copied() {
+fn a_goquorum_private_receipt_is_replaced_by_the_public_receipt() {
     // GoQuorum signs without a chain ID, and then adds 10 to `v`.
     let to = Address::repeat_byte(5);
     let unsigned = TxLegacy {

@@ -17,7 +17,7 @@ fn files(directory: &Path) -> Vec<std::path::PathBuf> {
 }
 
 #[test]
-fn a_copy_that_grew_in_many_runs_has_few_index_files_and_finds_everything() {
+fn a_chain_copy_written_in_many_batches_has_few_index_files_and_finds_its_blocks() {
     let directory = tempfile::tempdir().unwrap();
     let mut chain = SampleChain::default();
     chain.next_height = 1 << 33;
@@ -34,7 +34,7 @@ fn a_copy_that_grew_in_many_runs_has_few_index_files_and_finds_everything() {
         look_up(&copy, block).unwrap();
     }
     assert!(copy.find_block(&B256::ZERO).unwrap().is_none());
-    assert!(matches!(copy.block(5), Err(CopyError::Lacks(5))));
+    assert!(matches!(copy.block(5), Err(ChainCopyError::Lacks(5))));
 
     let is_index = |path: &&std::path::PathBuf| path.extension().unwrap() == "index";
     assert!(files(directory.path()).iter().filter(is_index).count() <= 4);
@@ -53,7 +53,7 @@ fn a_search_for_a_rare_log_reads_only_its_chunk() {
     let mut seen = Vec::new();
     let visit = |log: &_| {
         seen.push(json!(log)["topics"][2].clone());
-        Ok::<_, CopyError>(())
+        Ok::<_, ChainCopyError>(())
     };
     copy.search_logs(
         0..=1_023,
@@ -65,7 +65,7 @@ fn a_search_for_a_rare_log_reads_only_its_chunk() {
     assert_eq!(seen.len(), 2 * 256 / 32);
 
     let beyond = copy.search_logs(0..=1_024, |_| true, |_| Ok(()));
-    assert!(matches!(beyond, Err(CopyError::Lacks(1_024))));
+    assert!(matches!(beyond, Err(ChainCopyError::Lacks(1_024))));
 }
 
 #[test]
@@ -112,11 +112,14 @@ fn the_index_of_another_chain_is_refused_under_any_name() {
 
     fs::copy(&files(theirs.path())[0], &files(ours.path())[0]).unwrap();
     let found = look_up(&ChainCopy::open(ours.path()).unwrap(), &blocks[0]);
-    assert!(matches!(found, Err(CopyError::Damaged(_))), "{found:?}");
+    assert!(
+        matches!(found, Err(ChainCopyError::Damaged(_))),
+        "{found:?}"
+    );
 }
 
 #[test]
-fn a_manifest_that_an_editor_saved_still_opens() {
+fn a_manifest_with_a_byte_order_mark_and_crlf_opens_but_a_newer_format_is_refused() {
     let directory = tempfile::tempdir().unwrap();
     write(directory.path(), &grow(&mut SampleChain::default(), 2, 2));
     let path = directory.path().join(MANIFEST);
@@ -132,7 +135,7 @@ fn a_manifest_that_an_editor_saved_still_opens() {
     let newer = ChainCopy::open(directory.path());
     assert!(matches!(
         newer,
-        Err(CopyError::NewerFormat { format: 2, .. })
+        Err(ChainCopyError::NewerFormat { format: 2, .. })
     ));
 }
 
@@ -146,9 +149,9 @@ fn replaced_blocks_are_gone_after_a_rewind() {
     write(directory.path(), &common);
     write(directory.path(), &replaced);
 
-    let mut writer = CopyWriter::open(directory.path(), CHAIN_ID).unwrap();
+    let mut writer = ChainCopyWriter::open(directory.path(), CHAIN_ID).unwrap();
     let stray = writer.append(winners[0].proven());
-    assert!(matches!(stray, Err(CopyError::Unlinked(10))));
+    assert!(matches!(stray, Err(ChainCopyError::Unlinked(10))));
     writer.rewind(12).unwrap();
     assert_eq!(writer.next_height(), Some(10));
     drop(writer);
@@ -174,9 +177,9 @@ fn an_interrupted_writer_loses_only_what_it_had_not_committed() {
     let blocks = grow(&mut SampleChain::default(), 310, 50);
     write(directory.path(), &blocks[..10]);
 
-    let mut writer = CopyWriter::open(directory.path(), CHAIN_ID).unwrap();
-    let second = CopyWriter::open(directory.path(), CHAIN_ID);
-    assert!(matches!(second, Err(CopyError::Locked(_))));
+    let mut writer = ChainCopyWriter::open(directory.path(), CHAIN_ID).unwrap();
+    let second = ChainCopyWriter::open(directory.path(), CHAIN_ID);
+    assert!(matches!(second, Err(ChainCopyError::Locked(_))));
     for block in &blocks[10..] {
         writer.append(block.proven()).unwrap();
     }
@@ -206,7 +209,7 @@ fn a_writer_leaves_unrelated_files_alone() {
     // Without its manifest, a copy is not taken for leftovers.
     fs::remove_file(directory.path().join(MANIFEST)).unwrap();
     let before = files(directory.path());
-    let reopened = CopyWriter::open(directory.path(), CHAIN_ID);
-    assert!(matches!(reopened, Err(CopyError::NotEmpty(_))));
+    let reopened = ChainCopyWriter::open(directory.path(), CHAIN_ID);
+    assert!(matches!(reopened, Err(ChainCopyError::NotEmpty(_))));
     assert_eq!(files(directory.path()), before);
 }

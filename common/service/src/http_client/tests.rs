@@ -15,20 +15,22 @@ const FAR: i32 = 4000;
 const OVER: i32 = 2020;
 
 /// Calls a server; returns its answer, or why it is not believed.
-async fn call(trust: &Trust, host: &str, address: SocketAddr) -> Result<String, ServerFault> {
+async fn call(trust: &TlsTrust, host: &str, address: SocketAddr) -> Result<String, ServerTlsFault> {
     let client = trusting(trust.clone()).no_proxy().timeout(DEADLINE).build();
     let url = format!("https://{host}:{}/", address.port());
     match client.unwrap().get(url).send().await {
         Ok(answer) => Ok(answer.text().await.unwrap()),
-        Err(error) => Err(ServerFault::behind(&error).unwrap_or_else(|| panic!("{error:?}"))),
+        Err(error) => {
+            Err(ServerTlsFault::from_error_chain(&error).unwrap_or_else(|| panic!("{error:?}")))
+        }
     }
 }
 
 /// Trust in an authority, from a file.
-fn in_file(authority: &Authority) -> Trust {
+fn in_file(authority: &Authority) -> TlsTrust {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), authority.certificate.pem()).unwrap();
-    Trust::from_file(file.path(), |_| None).unwrap()
+    TlsTrust::from_file(file.path(), |_| None).unwrap()
 }
 
 #[tokio::test]
@@ -39,16 +41,16 @@ async fn a_server_is_trusted_by_its_name_and_its_ca() {
     let believed = call(&trust, "127.0.0.1", server.address).await;
     assert_eq!(believed.as_deref(), Ok("answer"));
     let strange = call(&in_file(&Authority::new()), "127.0.0.1", server.address).await;
-    assert_eq!(strange, Err(ServerFault::OtherCa));
-    let unknown = call(&Trust::System, "127.0.0.1", server.address).await;
-    assert_eq!(unknown, Err(ServerFault::OtherCa));
+    assert_eq!(strange, Err(ServerTlsFault::OtherCa));
+    let unknown = call(&TlsTrust::System, "127.0.0.1", server.address).await;
+    assert_eq!(unknown, Err(ServerTlsFault::OtherCa));
 
     let other = Running::start(&authority, "elsewhere", FAR);
     let named = call(&trust, "127.0.0.1", other.address).await;
-    assert_eq!(named, Err(ServerFault::OtherName));
+    assert_eq!(named, Err(ServerTlsFault::OtherName));
     let old = Running::start(&authority, "127.0.0.1", OVER);
     let expired = call(&trust, "127.0.0.1", old.address).await;
-    assert_eq!(expired, Err(ServerFault::Expired));
+    assert_eq!(expired, Err(ServerTlsFault::Expired));
 }
 
 #[tokio::test]
@@ -60,9 +62,9 @@ async fn a_registry_is_trusted_by_the_hash_of_its_ca_whatever_its_address() {
     let server = Running::start(&authority, REGISTRY_NAME, FAR);
     let expected = Arc::new(Mutex::new(Some(hash(&Authority::new()))));
     let read = Arc::clone(&expected);
-    let trust = Trust::Registry(Arc::new(move || *read.lock()));
+    let trust = TlsTrust::Registry(Arc::new(move || *read.lock()));
     let strange = call(&trust, "127.0.0.1", server.address).await;
-    assert_eq!(strange, Err(ServerFault::OtherCa));
+    assert_eq!(strange, Err(ServerTlsFault::OtherCa));
     *expected.lock() = Some(hash(&authority));
     let believed = call(&trust, "127.0.0.1", server.address).await;
     assert_eq!(believed.as_deref(), Ok("answer"));
@@ -72,14 +74,14 @@ async fn a_registry_is_trusted_by_the_hash_of_its_ca_whatever_its_address() {
     // The hash does not help a server of another name, nor one whose certificate has expired.
     let other = Running::start(&authority, "127.0.0.1", FAR);
     let named = call(&trust, "127.0.0.1", other.address).await;
-    assert_eq!(named, Err(ServerFault::OtherName));
+    assert_eq!(named, Err(ServerTlsFault::OtherName));
     let old = Running::start(&authority, REGISTRY_NAME, OVER);
     let expired = call(&trust, "127.0.0.1", old.address).await;
-    assert_eq!(expired, Err(ServerFault::Expired));
+    assert_eq!(expired, Err(ServerTlsFault::Expired));
 }
 
 #[tokio::test]
-async fn no_service_of_a_site_passes_for_its_registry_or_etcd() {
+async fn a_certificate_issued_to_another_service_is_not_accepted_for_the_registry_or_etcd() {
     let mut authority = Authority::new();
     let trusts = [
         in_file(&authority).for_registry(),
@@ -96,22 +98,22 @@ async fn no_service_of_a_site_passes_for_its_registry_or_etcd() {
         let server = Running::start(&authority, "127.0.0.1", FAR);
         for (trust, passes) in trusts.iter().zip(passes) {
             let fault = call(trust, "127.0.0.1", server.address).await.err();
-            let expected = (!passes).then_some(ServerFault::OtherService);
+            let expected = (!passes).then_some(ServerTlsFault::OtherService);
             assert_eq!(fault, expected, "{subject}");
         }
     }
     let stranger = Running::start(&Authority::new(), "127.0.0.1", FAR);
     let refused = call(&trusts[0], "127.0.0.1", stranger.address).await;
-    assert_eq!(refused, Err(ServerFault::OtherCa));
+    assert_eq!(refused, Err(ServerTlsFault::OtherCa));
 }
 
 #[tokio::test]
-async fn either_of_two_authorities_is_trusted_and_no_third() {
+async fn a_client_with_two_trusted_cas_accepts_either_and_rejects_a_third() {
     let authorities = [(); 3].map(|()| Authority::new());
-    let trust = Trust::Either(Arc::new([0, 1].map(|one| in_file(&authorities[one]))));
+    let trust = TlsTrust::Either(Arc::new([0, 1].map(|one| in_file(&authorities[one]))));
     for (authority, fault) in authorities
         .iter()
-        .zip([None, None, Some(ServerFault::OtherCa)])
+        .zip([None, None, Some(ServerTlsFault::OtherCa)])
     {
         let server = Running::start(authority, REGISTRY_NAME, FAR);
         assert_eq!(call(&trust, "127.0.0.1", server.address).await.err(), fault);
@@ -130,19 +132,19 @@ async fn a_server_without_tls_is_recognised() {
             .unwrap();
         stream
     });
-    let plain = call(&Trust::System, "127.0.0.1", address).await;
-    assert_eq!(plain, Err(ServerFault::Plain));
+    let plain = call(&TlsTrust::System, "127.0.0.1", address).await;
+    assert_eq!(plain, Err(ServerTlsFault::Plain));
     drop(server.await.unwrap());
 }
 
 #[test]
-fn a_file_names_authorities_or_a_hash() {
+fn a_trust_file_without_certificates_is_refused_unless_it_gives_a_ca_hash_to_pin() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), "a token").unwrap();
     let hash = |text: &str| (text == "a token").then_some([7; 32]);
-    let trust = Trust::from_file(file.path(), hash).unwrap();
-    assert!(matches!(&trust, Trust::Registry(pin) if pin() == Some([7; 32])));
-    let fault = Trust::from_file(file.path(), |_| None).unwrap_err();
+    let trust = TlsTrust::from_file(file.path(), hash).unwrap();
+    assert!(matches!(&trust, TlsTrust::Registry(pin) if pin() == Some([7; 32])));
+    let fault = TlsTrust::from_file(file.path(), |_| None).unwrap_err();
     assert!(
         matches!(fault, CertificateFault::NoCertificate { .. }),
         "{fault}"
@@ -150,7 +152,7 @@ fn a_file_names_authorities_or_a_hash() {
 }
 
 #[tokio::test]
-async fn a_client_follows_its_ca_file_and_keeps_the_last_good_one() {
+async fn a_client_reloads_its_ca_file_and_keeps_the_last_valid_cas_if_the_file_is_damaged() {
     let cas = [Authority::new(), Authority::new()];
     let servers = cas
         .each_ref()
@@ -158,7 +160,7 @@ async fn a_client_follows_its_ca_file_and_keeps_the_last_good_one() {
     let [old, new] = cas.each_ref().map(|ca| ca.certificate.pem());
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), &old).unwrap();
-    let trust = Trust::following(file.path().to_owned(), |_| None).unwrap();
+    let trust = TlsTrust::from_file_reloading(file.path().to_owned(), |_| None).unwrap();
     // A client for each server, which could resume its sessions.
     let clients = [(); 2].map(|()| {
         let builder = trusting(trust.clone()).no_proxy().timeout(DEADLINE);
@@ -180,7 +182,7 @@ async fn a_client_follows_its_ca_file_and_keeps_the_last_good_one() {
 }
 
 #[test]
-fn an_identity_follows_one_file_with_key_and_certificate() {
+fn a_client_certificate_and_key_in_one_file_are_reloaded_when_the_file_changes() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let [old, new] = [Authority::new(), Authority::new()];
     let pems = |ca: &Authority| [ca.key.serialize_pem(), ca.certificate.pem()];

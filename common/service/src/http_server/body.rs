@@ -16,19 +16,19 @@ use tokio::{
     time::{Instant, timeout, timeout_at},
 };
 
-use super::connections::{Connection, ReadingBody};
+use super::connections::{BodyReadGuard, Connection};
 
 /// The bytes that one permit of the budget's semaphore stands for.
 const UNIT_BYTES: usize = 1 << 10;
 
 /// A body that has arrived completely, and its share of the budget.
 #[derive(Debug, Default)]
-pub struct Body {
+pub struct BudgetedBody {
     bytes: Vec<u8>,
     _permits: Vec<OwnedSemaphorePermit>,
 }
 
-impl std::ops::Deref for Body {
+impl std::ops::Deref for BudgetedBody {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {
@@ -36,7 +36,7 @@ impl std::ops::Deref for Body {
     }
 }
 
-impl AsRef<[u8]> for Body {
+impl AsRef<[u8]> for BudgetedBody {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
@@ -44,15 +44,15 @@ impl AsRef<[u8]> for Body {
 
 /// A body that has not arrived completely yet.
 #[derive(Debug)]
-pub struct Arriving {
-    body: Body,
+pub struct PartialBody {
+    body: BudgetedBody,
     /// The free bytes plus the bytes that the body's permits cover.
     covered_bytes: usize,
     /// Set once the body draws on the budget, which lets other bodies evict its connection.
-    reading_guard: Option<ReadingBody>,
+    reading_guard: Option<BodyReadGuard>,
 }
 
-impl Arriving {
+impl PartialBody {
     /// Returns the number of bytes received so far.
     pub fn len(&self) -> usize {
         self.body.bytes.len()
@@ -64,7 +64,7 @@ impl Arriving {
     }
 
     /// Returns the body. Call this once all of it has arrived.
-    pub fn complete(self) -> Body {
+    pub fn complete(self) -> BudgetedBody {
         self.body
     }
 }
@@ -92,8 +92,8 @@ pub enum BodyError {
 /// The memory that the bodies of all requests may use together.
 #[derive(Clone, Debug)]
 pub struct BodyBudget {
-    available_units: Arc<Semaphore>,
-    free_bytes_per_body: usize,
+    available_kib: Arc<Semaphore>,
+    exempt_bytes_per_body: usize,
     eviction_timeout: Option<Duration>,
 }
 
@@ -102,8 +102,8 @@ impl BodyBudget {
     /// A body for which no bytes are left is refused.
     pub fn new(max_bytes: usize, free_bytes: usize) -> Self {
         Self {
-            available_units: Arc::new(Semaphore::new(max_bytes / UNIT_BYTES)),
-            free_bytes_per_body: free_bytes,
+            available_kib: Arc::new(Semaphore::new(max_bytes / UNIT_BYTES)),
+            exempt_bytes_per_body: free_bytes,
             eviction_timeout: None,
         }
     }
@@ -129,7 +129,7 @@ impl BodyBudget {
         max_bytes: usize,
         deadline: Instant,
         connection: Option<&Connection>,
-    ) -> Result<Body, BodyError> {
+    ) -> Result<BudgetedBody, BodyError> {
         let announced_bytes = body.size_hint().lower();
         if usize::try_from(announced_bytes).is_ok_and(|length| length > max_bytes) {
             return Err(BodyError::TooLarge { max_bytes });
@@ -144,10 +144,10 @@ impl BodyBudget {
     }
 
     /// Begins a body that arrives in pieces.
-    pub fn begin(&self) -> Arriving {
-        Arriving {
-            body: Body::default(),
-            covered_bytes: self.free_bytes_per_body,
+    pub fn begin(&self) -> PartialBody {
+        PartialBody {
+            body: BudgetedBody::default(),
+            covered_bytes: self.exempt_bytes_per_body,
             reading_guard: None,
         }
     }
@@ -158,7 +158,7 @@ impl BodyBudget {
     /// When the body becomes too large, or the budget has no bytes left for it.
     pub async fn add(
         &self,
-        arriving: &mut Arriving,
+        arriving: &mut PartialBody,
         data: &[u8],
         max_bytes: usize,
         connection: Option<&Connection>,
@@ -191,7 +191,7 @@ impl BodyBudget {
         connection: Option<&Connection>,
     ) -> Result<OwnedSemaphorePermit, BodyError> {
         let units = u32::try_from(bytes.div_ceil(UNIT_BYTES)).unwrap_or(u32::MAX);
-        if let Ok(permit) = Arc::clone(&self.available_units).try_acquire_many_owned(units) {
+        if let Ok(permit) = Arc::clone(&self.available_kib).try_acquire_many_owned(units) {
             return Ok(permit);
         }
 
@@ -202,7 +202,7 @@ impl BodyBudget {
             connection.close_slowest_body();
         }
 
-        let acquire = Arc::clone(&self.available_units).acquire_many_owned(units);
+        let acquire = Arc::clone(&self.available_kib).acquire_many_owned(units);
         match timeout(eviction_timeout, acquire).await {
             Ok(Ok(permit)) => Ok(permit),
             Ok(Err(_)) | Err(_) => Err(BodyError::NoBytesLeft),

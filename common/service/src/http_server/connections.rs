@@ -41,21 +41,21 @@ use super::write_deadline::WriteStall;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConnectionLimits {
     /// All connections. Beyond this number a new connection evicts another one, or is refused.
-    pub total: usize,
+    pub max_total: usize,
     /// Anonymous connections. Beyond this number the one that has been idle longest is closed.
-    pub anonymous: usize,
+    pub max_anonymous: usize,
     /// Anonymous connections of one address. Beyond this number the address's longest idle one is
     /// closed.
-    pub anonymous_per_address: usize,
+    pub max_anonymous_per_address: usize,
 }
 
 impl ConnectionLimits {
     /// Returns limits that bound only the total number of connections.
     pub const fn total(total: usize) -> Self {
         Self {
-            total,
-            anonymous: total,
-            anonymous_per_address: total,
+            max_total: total,
+            max_anonymous: total,
+            max_anonymous_per_address: total,
         }
     }
 }
@@ -69,9 +69,9 @@ pub fn share_of_open_files(divisor: u64, range: RangeInclusive<usize>) -> usize 
 }
 
 /// The task that takes over a connection after an upgrade from HTTP, such as a WebSocket session.
-struct Session(Pin<Box<dyn Future<Output = ()> + Send>>);
+struct UpgradedSessionTask(Pin<Box<dyn Future<Output = ()> + Send>>);
 
-impl fmt::Debug for Session {
+impl fmt::Debug for UpgradedSessionTask {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Session")
     }
@@ -79,8 +79,8 @@ impl fmt::Debug for Session {
 
 /// The entry of one connection in the table.
 #[derive(Debug)]
-struct Slot {
-    address: IpAddr,
+struct ConnectionSlot {
+    peer_address: IpAddr,
     /// Number of complete requests being answered, and of open streams.
     busy_count: AtomicU32,
     is_trusted: AtomicBool,
@@ -92,12 +92,12 @@ struct Slot {
     reading_body_since_ms: AtomicU64,
     write_stall: Arc<WriteStall>,
     /// The task to run once the connection has been upgraded from HTTP.
-    session: Mutex<Option<Session>>,
+    upgraded_session: Mutex<Option<UpgradedSessionTask>>,
     /// Cancelled when the connection is evicted, which makes its task close it.
     evicted: CancellationToken,
 }
 
-impl Slot {
+impl ConnectionSlot {
     fn is_idle(&self) -> bool {
         self.busy_count.load(Ordering::Relaxed) == 0
     }
@@ -113,65 +113,65 @@ impl Slot {
 
 /// The connections of one listener.
 #[derive(Debug)]
-pub struct Connections {
+pub struct ConnectionTable {
     created_at: Instant,
     limits: ConnectionLimits,
-    open: Mutex<OpenSlots>,
+    open_slots: Mutex<OpenSlots>,
 }
 
 #[derive(Debug, Default)]
 struct OpenSlots {
     next_slot_id: u64,
     /// The slots by their ID, and thus from the oldest to the newest.
-    slots: BTreeMap<u64, Arc<Slot>>,
+    slots: BTreeMap<u64, Arc<ConnectionSlot>>,
 }
 
-impl Connections {
+impl ConnectionTable {
     /// Creates an empty table.
     pub fn new(limits: ConnectionLimits) -> Arc<Self> {
         Arc::new(Self {
             created_at: Instant::now(),
             limits,
-            open: Mutex::default(),
+            open_slots: Mutex::default(),
         })
     }
 
     /// Admits a new connection from `address`, evicting others as the limits require. Returns
     /// `None` if the table is full and no connection may be evicted in its favour.
     pub(super) fn admit(self: &Arc<Self>, address: IpAddr) -> Option<ConnectionPermit> {
-        let mut open = self.open.lock();
-        let count_anonymous = |include: &dyn Fn(&Slot) -> bool, open: &OpenSlots| {
+        let mut open = self.open_slots.lock();
+        let count_anonymous = |include: &dyn Fn(&ConnectionSlot) -> bool, open: &OpenSlots| {
             open.slots
                 .values()
                 .filter(|slot| slot.is_anonymous() && include(slot))
                 .count()
         };
-        let has_same_address = |slot: &Slot| slot.address == address;
+        let has_same_address = |slot: &ConnectionSlot| slot.peer_address == address;
 
-        if count_anonymous(&has_same_address, &open) >= self.limits.anonymous_per_address {
+        if count_anonymous(&has_same_address, &open) >= self.limits.max_anonymous_per_address {
             Self::close_longest_idle(&mut open, |slot| {
                 slot.is_anonymous() && has_same_address(slot)
             });
         }
-        if count_anonymous(&|_| true, &open) >= self.limits.anonymous {
-            Self::close_longest_idle(&mut open, Slot::is_anonymous);
+        if count_anonymous(&|_| true, &open) >= self.limits.max_anonymous {
+            Self::close_longest_idle(&mut open, ConnectionSlot::is_anonymous);
         }
 
-        let is_full = open.slots.len() >= self.limits.total;
+        let is_full = open.slots.len() >= self.limits.max_total;
         if is_full && !Self::make_room_for(&mut open, address) {
             return None;
         }
 
         let slot_id = open.next_slot_id;
         open.next_slot_id += 1;
-        let slot = Arc::new(Slot {
-            address,
+        let slot = Arc::new(ConnectionSlot {
+            peer_address: address,
             busy_count: AtomicU32::new(0),
             is_trusted: AtomicBool::new(false),
             last_active_at_ms: AtomicU64::new(self.now_ms()),
             reading_body_since_ms: AtomicU64::new(0),
             write_stall: Arc::new(WriteStall::new()),
-            session: Mutex::new(None),
+            upgraded_session: Mutex::new(None),
             evicted: CancellationToken::new(),
         });
         open.slots.insert(slot_id, Arc::clone(&slot));
@@ -187,7 +187,7 @@ impl Connections {
     fn make_room_for(open: &mut OpenSlots, address: IpAddr) -> bool {
         let mut untrusted_counts = BTreeMap::<IpAddr, usize>::new();
         for slot in open.slots.values().filter(|slot| !slot.is_trusted()) {
-            *untrusted_counts.entry(slot.address).or_default() += 1;
+            *untrusted_counts.entry(slot.peer_address).or_default() += 1;
         }
         let held_by = |address| untrusted_counts.get(&address).copied().unwrap_or_default();
         let held_by_newcomer = held_by(address);
@@ -196,48 +196,48 @@ impl Connections {
         // Otherwise it would take back each slot before the other client has sent its request.
         if held_by_newcomer > open.slots.len() / 2 {
             return Self::close_longest_idle(open, |slot| {
-                slot.is_anonymous() && slot.address == address
+                slot.is_anonymous() && slot.peer_address == address
             });
         }
 
         // Evict an anonymous connection, or else an idle trusted one. As a last resort, evict a
         // busy, untrusted connection of the address that holds the most, provided that it holds
         // more than the newcomer's address will.
-        let rank_by_share = |slot: &Slot| {
-            Some(held_by(slot.address))
+        let rank_by_share = |slot: &ConnectionSlot| {
+            Some(held_by(slot.peer_address))
                 .filter(|held| *held > held_by_newcomer + 1 && !slot.is_trusted())
         };
-        Self::close_longest_idle(open, Slot::is_anonymous)
-            || Self::close_longest_idle(open, Slot::is_idle)
+        Self::close_longest_idle(open, ConnectionSlot::is_anonymous)
+            || Self::close_longest_idle(open, ConnectionSlot::is_idle)
             || Self::close_highest_ranked(open, rank_by_share)
     }
 
     /// Closes the anonymous connection that has been idle longest. Returns whether there was one.
     pub(super) fn make_room(&self) -> bool {
-        Self::close_longest_idle(&mut self.open.lock(), Slot::is_anonymous)
+        Self::close_longest_idle(&mut self.open_slots.lock(), ConnectionSlot::is_anonymous)
     }
 
     /// Closes the connection whose client has left a response unread longest, and for at least
     /// `min_stall`. Returns whether there was one.
     pub fn close_stalled(&self, min_stall: Duration) -> bool {
-        let stalled_for = |slot: &Slot| {
+        let stalled_for = |slot: &ConnectionSlot| {
             slot.write_stall
                 .duration()
                 .filter(|stall| *stall >= min_stall)
         };
-        Self::close_highest_ranked(&mut self.open.lock(), stalled_for)
+        Self::close_highest_ranked(&mut self.open_slots.lock(), stalled_for)
     }
 
     /// Closes all connections. Returns how many there were.
     pub(super) fn close_all(&self) -> usize {
-        let slots = std::mem::take(&mut self.open.lock().slots);
+        let slots = std::mem::take(&mut self.open_slots.lock().slots);
         slots.values().for_each(|slot| slot.evicted.cancel());
         slots.len()
     }
 
     /// Returns the number of open connections.
     pub fn len(&self) -> usize {
-        self.open.lock().slots.len()
+        self.open_slots.lock().slots.len()
     }
 
     /// Returns whether no connection is open.
@@ -246,8 +246,11 @@ impl Connections {
     }
 
     /// Closes the candidate that has been inactive longest. Returns whether there was one.
-    fn close_longest_idle(open: &mut OpenSlots, is_candidate: impl Fn(&Slot) -> bool) -> bool {
-        let rank_by_idle_time = |slot: &Slot| {
+    fn close_longest_idle(
+        open: &mut OpenSlots,
+        is_candidate: impl Fn(&ConnectionSlot) -> bool,
+    ) -> bool {
+        let rank_by_idle_time = |slot: &ConnectionSlot| {
             let last_active_at_ms = slot.last_active_at_ms.load(Ordering::Relaxed);
             is_candidate(slot).then_some(Reverse(last_active_at_ms))
         };
@@ -258,7 +261,7 @@ impl Connections {
     /// whose rank is `None` is exempt. Returns whether a connection was closed.
     fn close_highest_ranked<R: Ord>(
         open: &mut OpenSlots,
-        rank: impl Fn(&Slot) -> Option<R>,
+        rank: impl Fn(&ConnectionSlot) -> Option<R>,
     ) -> bool {
         // `max_by` returns the last of equal items, so iterate from the newest to the oldest.
         let highest = open
@@ -305,7 +308,7 @@ impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         self.connection
             .table
-            .open
+            .open_slots
             .lock()
             .slots
             .remove(&self.slot_id);
@@ -315,20 +318,20 @@ impl Drop for ConnectionPermit {
 /// One open connection. Cloning gives another handle to it.
 #[derive(Clone, Debug)]
 pub struct Connection {
-    table: Arc<Connections>,
-    slot: Arc<Slot>,
+    table: Arc<ConnectionTable>,
+    slot: Arc<ConnectionSlot>,
 }
 
 impl Connection {
     /// Marks the connection busy until the guard is dropped. Busy connections are evicted last.
-    pub fn busy(&self) -> Busy {
+    pub fn busy(&self) -> BusyConnectionGuard {
         self.slot.busy_count.fetch_add(1, Ordering::Relaxed);
-        Busy(self.clone())
+        BusyConnectionGuard(self.clone())
     }
 
     /// Returns the address of the client.
     pub fn address(&self) -> IpAddr {
-        self.slot.address
+        self.slot.peer_address
     }
 
     /// Marks the connection trusted, for as long as it is open.
@@ -337,7 +340,7 @@ impl Connection {
     }
 
     /// Closes the table's connection whose response has been unread longest; see
-    /// [`Connections::close_stalled`].
+    /// [`ConnectionTable::close_stalled`].
     pub fn close_stalled(&self, min_stall: Duration) -> bool {
         self.table.close_stalled(min_stall)
     }
@@ -345,13 +348,13 @@ impl Connection {
     /// Sets the session to run once the connection has been upgraded from HTTP. The session keeps
     /// the connection's slot, and ends if the connection is evicted.
     pub(super) fn continue_with(&self, session: impl Future<Output = ()> + Send + 'static) {
-        *self.slot.session.lock() = Some(Session(Box::pin(session)));
+        *self.slot.upgraded_session.lock() = Some(UpgradedSessionTask(Box::pin(session)));
     }
 
     /// Runs the session that [`Self::continue_with`] set, if there is one.
     pub(super) async fn run_session(&self) {
-        let session = self.slot.session.lock().take();
-        if let Some(Session(session)) = session {
+        let session = self.slot.upgraded_session.lock().take();
+        if let Some(UpgradedSessionTask(session)) = session {
             session.await;
         }
     }
@@ -362,33 +365,36 @@ impl Connection {
     }
 
     /// Marks the connection as reading a body that draws on a budget, until the guard is dropped.
-    pub(super) fn reading_body(&self) -> ReadingBody {
+    pub(super) fn reading_body(&self) -> BodyReadGuard {
         // Add one, because 0 means that no body is being read.
         let since_ms = self.table.now_ms().saturating_add(1);
         self.slot
             .reading_body_since_ms
             .store(since_ms, Ordering::Relaxed);
-        ReadingBody(Arc::clone(&self.slot))
+        BodyReadGuard(Arc::clone(&self.slot))
     }
 
     /// Closes the other connection whose body has been arriving longest. Returns whether there was
     /// one.
     pub(super) fn close_slowest_body(&self) -> bool {
-        let rank_by_reading_time = |slot: &Slot| {
+        let rank_by_reading_time = |slot: &ConnectionSlot| {
             let since_ms = slot.reading_body_since_ms.load(Ordering::Relaxed);
             let is_reading_body = since_ms > 0;
             let is_other_connection = !std::ptr::eq(slot, &*self.slot);
             (is_reading_body && is_other_connection).then_some(Reverse(since_ms))
         };
-        Connections::close_highest_ranked(&mut self.table.open.lock(), rank_by_reading_time)
+        ConnectionTable::close_highest_ranked(
+            &mut self.table.open_slots.lock(),
+            rank_by_reading_time,
+        )
     }
 }
 
 /// Marks a connection busy until it is dropped.
 #[derive(Debug)]
-pub struct Busy(Connection);
+pub struct BusyConnectionGuard(Connection);
 
-impl Drop for Busy {
+impl Drop for BusyConnectionGuard {
     fn drop(&mut self) {
         let Connection { table, slot } = &self.0;
         slot.last_active_at_ms
@@ -399,9 +405,9 @@ impl Drop for Busy {
 
 /// Marks a connection as reading a body that draws on a budget, until this guard is dropped.
 #[derive(Debug)]
-pub(super) struct ReadingBody(Arc<Slot>);
+pub(super) struct BodyReadGuard(Arc<ConnectionSlot>);
 
-impl Drop for ReadingBody {
+impl Drop for BodyReadGuard {
     fn drop(&mut self) {
         self.0.reading_body_since_ms.store(0, Ordering::Relaxed);
     }

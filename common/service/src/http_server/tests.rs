@@ -24,8 +24,8 @@ const DEADLINE: Duration = Duration::from_secs(20);
 fn server(total: usize, limit: Duration) -> HttpServer {
     HttpServer {
         name: "a test",
-        connections: Connections::new(ConnectionLimits::total(total)),
-        head_timeout: limit,
+        connections: ConnectionTable::new(ConnectionLimits::total(total)),
+        request_head_timeout: limit,
         write_timeout: limit,
     }
 }
@@ -33,7 +33,7 @@ fn server(total: usize, limit: Duration) -> HttpServer {
 /// A running server.
 struct Running {
     address: SocketAddr,
-    connections: Arc<Connections>,
+    connections: Arc<ConnectionTable>,
     shutdown: CancellationToken,
     task: JoinHandle<()>,
 }
@@ -102,7 +102,7 @@ fn stream() -> (mpsc::Sender<&'static str>, MethodRouter) {
 }
 
 #[tokio::test]
-async fn a_stream_that_is_written_to_survives_idle_connections() {
+async fn an_active_streaming_response_is_not_evicted_by_a_flood_of_idle_connections() {
     let (events, route) = stream();
     let running = Running::start(server(4, DEADLINE), Router::new().route("/", route));
     let mut stream = running.ask("/").await;
@@ -125,7 +125,7 @@ async fn a_stream_that_is_written_to_survives_idle_connections() {
 }
 
 #[tokio::test]
-async fn http_runs_over_the_stream_of_a_handshake_that_meets_its_deadline() {
+async fn http_is_served_after_a_handshake_only_if_the_handshake_succeeds_in_time() {
     let listener = bind(([127, 0, 0, 1], 0).into()).unwrap();
     let address = listener.local_addr().unwrap();
     let handshake = |mut stream: ClientStream| async move {

@@ -39,11 +39,11 @@ use tungstenite::{
     },
 };
 
-pub use ending::{End, Stop, is_there};
-pub use places::{SocketPermit, SocketPlaces};
+pub use ending::{WebSocketCloseReason, WriterStopReason, is_client_alive};
+pub use places::{WebSocketLimiter, WebSocketPermit};
 pub use tungstenite::protocol::frame::coding::CloseCode;
 
-use super::{Arriving, Body, BodyBudget, BodyError, Connection};
+use super::{BodyBudget, BodyError, BudgetedBody, Connection, PartialBody};
 
 /// Longest payload of a control frame (RFC 6455, section 5.5).
 const MAX_CONTROL_BYTES: usize = 125;
@@ -120,9 +120,9 @@ where
 
 /// A message or control frame from a client.
 #[derive(Debug)]
-pub enum Received {
+pub enum WebSocketInput {
     /// A message, text or binary.
-    Message(Body),
+    Message(BudgetedBody),
     /// A ping, whose payload the pong repeats.
     Ping(Bytes),
     /// A pong.
@@ -133,7 +133,7 @@ pub enum Received {
 
 /// Why nothing more can be read.
 #[derive(Debug, thiserror::Error)]
-pub enum ReadError {
+pub enum WebSocketReadError {
     /// The connection ended without a closing frame.
     #[error("the connection broke off")]
     Ended,
@@ -145,7 +145,7 @@ pub enum ReadError {
     Message(#[from] BodyError),
 }
 
-impl ReadError {
+impl WebSocketReadError {
     /// Returns the code with which the connection is closed.
     pub fn close_code(&self) -> CloseCode {
         match self {
@@ -166,7 +166,7 @@ pub struct MessageReader<R> {
     /// The number of bytes at the start of `buffer` that have already been processed.
     consumed_bytes: usize,
     /// A message of which some fragments have arrived, and when it must be complete.
-    partial_message: Option<(Arriving, Instant)>,
+    partial_message: Option<(PartialBody, Instant)>,
 }
 
 impl<R: AsyncRead + Unpin> MessageReader<R> {
@@ -190,7 +190,7 @@ impl<R: AsyncRead + Unpin> MessageReader<R> {
         bodies: &BodyBudget,
         max_bytes: usize,
         timeout: std::time::Duration,
-    ) -> Result<Received, ReadError> {
+    ) -> Result<WebSocketInput, WebSocketReadError> {
         loop {
             // Between messages, the client may be silent for any time. Between the fragments of a
             // message, that message's deadline applies.
@@ -204,10 +204,12 @@ impl<R: AsyncRead + Unpin> MessageReader<R> {
 
             let uses_extension = head.rsv1 || head.rsv2 || head.rsv3;
             if uses_extension {
-                return Err(ReadError::Protocol("an extension that was not agreed on"));
+                return Err(WebSocketReadError::Protocol(
+                    "an extension that was not agreed on",
+                ));
             }
             let Some(mask) = head.mask else {
-                return Err(ReadError::Protocol("a frame without a mask"));
+                return Err(WebSocketReadError::Protocol("a frame without a mask"));
             };
 
             // A control frame is returned at once, even between the fragments of a message.
@@ -216,14 +218,16 @@ impl<R: AsyncRead + Unpin> MessageReader<R> {
                 OpCode::Control(kind) => {
                     let length = usize::try_from(length).unwrap_or(usize::MAX);
                     if length > MAX_CONTROL_BYTES || !head.is_final {
-                        return Err(ReadError::Protocol("a control frame that is too long"));
+                        return Err(WebSocketReadError::Protocol(
+                            "a control frame that is too long",
+                        ));
                     }
 
                     let payload = self.read_control_payload(length, mask).await?;
                     return Ok(match kind {
-                        Control::Ping => Received::Ping(payload),
-                        Control::Pong => Received::Pong,
-                        Control::Close | Control::Reserved(_) => Received::Close,
+                        Control::Ping => WebSocketInput::Ping(payload),
+                        Control::Pong => WebSocketInput::Pong,
+                        Control::Close | Control::Reserved(_) => WebSocketInput::Close,
                     });
                 }
             };
@@ -231,7 +235,7 @@ impl<R: AsyncRead + Unpin> MessageReader<R> {
             let (mut message, deadline) = match (kind, self.partial_message.take()) {
                 (Data::Continue, Some(partial)) => partial,
                 (Data::Text | Data::Binary, None) => (bodies.begin(), Instant::now() + timeout),
-                _ => return Err(ReadError::Protocol("a fragment out of order")),
+                _ => return Err(WebSocketReadError::Protocol("a fragment out of order")),
             };
             if length > max_bytes as u64 {
                 return Err(BodyError::TooLarge { max_bytes }.into());
@@ -244,7 +248,7 @@ impl<R: AsyncRead + Unpin> MessageReader<R> {
                 .map_err(|_| BodyError::Late)??;
 
             if head.is_final {
-                return Ok(Received::Message(message.complete()));
+                return Ok(WebSocketInput::Message(message.complete()));
             }
             self.partial_message = Some((message, deadline));
         }
@@ -259,11 +263,11 @@ impl<R: AsyncRead + Unpin> MessageReader<R> {
     }
 
     /// Reads the head of a frame, and the length of its payload.
-    async fn read_head(&mut self) -> Result<(FrameHeader, u64), ReadError> {
+    async fn read_head(&mut self) -> Result<(FrameHeader, u64), WebSocketReadError> {
         loop {
             let mut cursor = Cursor::new(&self.buffer[self.consumed_bytes..]);
             let head = FrameHeader::parse(&mut cursor)
-                .map_err(|_| ReadError::Protocol("a frame of an unknown kind"))?;
+                .map_err(|_| WebSocketReadError::Protocol("a frame of an unknown kind"))?;
             if let Some(head) = head {
                 self.consumed_bytes += usize::try_from(cursor.position()).unwrap_or_default();
                 return Ok(head);
@@ -274,13 +278,13 @@ impl<R: AsyncRead + Unpin> MessageReader<R> {
     }
 
     /// Drops the consumed bytes from the buffer, and reads more from the stream.
-    async fn fill_buffer(&mut self) -> Result<(), ReadError> {
+    async fn fill_buffer(&mut self) -> Result<(), WebSocketReadError> {
         self.buffer.drain(..self.consumed_bytes);
         self.consumed_bytes = 0;
 
         // At most an incomplete frame head is left, so there is room and the buffer does not grow.
         match self.stream.read_buf(&mut self.buffer).await {
-            Ok(0) | Err(_) => Err(ReadError::Ended),
+            Ok(0) | Err(_) => Err(WebSocketReadError::Ended),
             Ok(_) => Ok(()),
         }
     }
@@ -291,7 +295,7 @@ impl<R: AsyncRead + Unpin> MessageReader<R> {
         max_bytes: usize,
         offset: usize,
         mask: [u8; 4],
-    ) -> Result<&[u8], ReadError> {
+    ) -> Result<&[u8], WebSocketReadError> {
         if self.consumed_bytes == self.buffer.len() {
             self.fill_buffer().await?;
         }
@@ -313,7 +317,7 @@ impl<R: AsyncRead + Unpin> MessageReader<R> {
         &mut self,
         length: usize,
         mask: [u8; 4],
-    ) -> Result<Bytes, ReadError> {
+    ) -> Result<Bytes, WebSocketReadError> {
         let mut payload = Vec::with_capacity(length);
         while payload.len() < length {
             let chunk = self
@@ -327,12 +331,12 @@ impl<R: AsyncRead + Unpin> MessageReader<R> {
     /// Reads the payload of a data frame and appends it to `message`, charging it to `bodies`.
     async fn read_data_payload(
         &mut self,
-        message: &mut Arriving,
+        message: &mut PartialBody,
         length: u64,
         mask: [u8; 4],
         bodies: &BodyBudget,
         max_bytes: usize,
-    ) -> Result<(), ReadError> {
+    ) -> Result<(), WebSocketReadError> {
         let length = usize::try_from(length).unwrap_or(usize::MAX);
         let mut bytes_read = 0;
         while bytes_read < length {
@@ -366,7 +370,7 @@ pub fn text_head(length: usize) -> Vec<u8> {
 
 /// The position of a fragment in a text message whose length is not known in advance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TextPart {
+pub enum TextFragmentPosition {
     /// The first fragment.
     First,
     /// A fragment between the first and the last.
@@ -377,12 +381,16 @@ pub enum TextPart {
 
 /// Returns the head of a frame that holds `length` bytes of a fragmented text message. The caller
 /// writes those bytes after the head, and must send no other message before the last fragment.
-pub fn part_head(length: usize, part: TextPart) -> Vec<u8> {
+pub fn part_head(length: usize, part: TextFragmentPosition) -> Vec<u8> {
     let kind = match part {
-        TextPart::First => Data::Text,
-        TextPart::Next | TextPart::Last => Data::Continue,
+        TextFragmentPosition::First => Data::Text,
+        TextFragmentPosition::Next | TextFragmentPosition::Last => Data::Continue,
     };
-    encode_head(OpCode::Data(kind), length, part == TextPart::Last)
+    encode_head(
+        OpCode::Data(kind),
+        length,
+        part == TextFragmentPosition::Last,
+    )
 }
 
 /// A frame that controls the connection.

@@ -96,7 +96,7 @@ pub struct ClientStream {
     /// The timer for `write_timeout`, which runs only while writes are stalled.
     stall_timer: Option<Pin<Box<Sleep>>>,
     /// Bytes written since `stall_timer` started.
-    progress_bytes: usize,
+    bytes_since_timer_start: usize,
 }
 
 impl ClientStream {
@@ -107,7 +107,7 @@ impl ClientStream {
             write_timeout,
             stall,
             stall_timer: None,
-            progress_bytes: 0,
+            bytes_since_timer_start: 0,
         }
     }
 
@@ -133,8 +133,8 @@ impl ClientStream {
         written: Poll<io::Result<usize>>,
     ) -> Poll<io::Result<usize>> {
         if let Poll::Ready(Ok(bytes)) = &written {
-            self.progress_bytes += bytes;
-            if self.progress_bytes >= MIN_PROGRESS_BYTES {
+            self.bytes_since_timer_start += bytes;
+            if self.bytes_since_timer_start >= MIN_PROGRESS_BYTES {
                 self.clear_stall();
             }
         }
@@ -144,7 +144,7 @@ impl ClientStream {
 
         if self.stall_timer.is_none() {
             self.stall_timer = Some(Box::pin(sleep(self.write_timeout)));
-            self.progress_bytes = 0;
+            self.bytes_since_timer_start = 0;
             self.stall.begin();
         }
 
@@ -158,7 +158,7 @@ impl ClientStream {
     }
 
     fn clear_stall(&mut self) {
-        self.progress_bytes = 0;
+        self.bytes_since_timer_start = 0;
         if self.stall_timer.take().is_some() {
             self.stall.end();
         }

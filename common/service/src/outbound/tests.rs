@@ -32,7 +32,7 @@ fn anything_but_one_http_proxy_is_refused() {
 #[test]
 fn only_hosts_outside_no_proxy_are_called_through_the_proxy() {
     let exceptions = "corp.example *.lan 10.0.0.0/8,\n::1,";
-    let outbound = Outbound::new("proxy:3128".parse().ok(), Some(exceptions));
+    let outbound = ProxySettings::new("proxy:3128".parse().ok(), Some(exceptions));
 
     for (url, uses_proxy) in [
         ("https://rpc.acme.example:8545/key", true),
@@ -49,7 +49,7 @@ fn only_hosts_outside_no_proxy_are_called_through_the_proxy() {
 
 #[test]
 fn an_error_page_is_quoted_without_the_credentials_of_the_proxy() {
-    let outbound = Outbound::new("ann:hunter22@proxy".parse().ok(), None);
+    let outbound = ProxySettings::new("ann:hunter22@proxy".parse().ok(), None);
     let route = outbound.route(&"http://rpc.example/api-key".parse().unwrap());
 
     let page = b"/api-key Basic YW5uOmh1bnRlcjIy hunter22";

@@ -5,13 +5,13 @@ use crate::tls::tests::Authority;
 
 /// Returns the certificates of a text in which none is skipped.
 fn read(text: &str) -> Vec<CertificateDer<'static>> {
-    let bundle = Bundle::parse(text);
+    let bundle = CertificateBundle::parse(text);
     assert_eq!(bundle.skipped, [], "{text}");
     bundle.certificates
 }
 
 #[test]
-fn both_certificates_are_read_however_they_were_joined() {
+fn two_concatenated_certificates_are_read_despite_stray_text_and_white_space() {
     let authorities = [Authority::new(), Authority::new()];
     let [first, second] = authorities.each_ref().map(|one| one.certificate.pem());
     let expected = authorities.map(|one| one.certificate.der().clone());
@@ -61,7 +61,7 @@ fn a_flawed_certificate_is_skipped_with_its_line_and_its_neighbours_are_read() {
             PemFlaw::OtherLabel,
         ),
     ] {
-        let bundle = Bundle::parse(&format!("{whole}{flawed}\n{whole}"));
+        let bundle = CertificateBundle::parse(&format!("{whole}{flawed}\n{whole}"));
 
         let line = lines.len() + 1;
         assert_eq!(
@@ -74,7 +74,7 @@ fn a_flawed_certificate_is_skipped_with_its_line_and_its_neighbours_are_read() {
 }
 
 #[test]
-fn a_certificate_in_another_encoding_is_reported_in_either_order() {
+fn a_utf_16_certificate_before_or_after_a_utf_8_one_is_skipped_and_reported() {
     let pem = Authority::new().certificate.pem();
     let utf16 = Vec::from_iter(pem.encode_utf16().flat_map(u16::to_le_bytes));
 
@@ -82,7 +82,7 @@ fn a_certificate_in_another_encoding_is_reported_in_either_order() {
         [&[0xff, 0xfe], &utf16[..], pem.as_bytes()].concat(),
         [pem.as_bytes(), &utf16[..]].concat(),
     ] {
-        let bundle = Bundle::parse(&user_file::read_from(&bytes[..], 1 << 20).unwrap());
+        let bundle = CertificateBundle::parse(&user_file::read_from(&bytes[..], 1 << 20).unwrap());
 
         let skipped = SkippedCertificate {
             line: pem.lines().count() + 1,

@@ -54,7 +54,10 @@ fn list(urls: &[&str]) -> RegistryUrls {
     urls.join(",").parse().unwrap()
 }
 
-async fn send(urls: &RegistryUrls, retry: Retry) -> Result<(&str, u16), SendError> {
+async fn send(
+    urls: &RegistryUrls,
+    retry: ReplicaRetryPolicy,
+) -> Result<(&str, u16), RegistrySendError> {
     let http = builder().no_proxy().build().unwrap();
     let (url, response) = urls.send(retry, LIMIT, |url| http.get(url)).await?;
     Ok((url.reveal(), response.status().as_u16()))
@@ -63,7 +66,7 @@ async fn send(urls: &RegistryUrls, retry: Retry) -> Result<(&str, u16), SendErro
 async fn has_switched(urls: &RegistryUrls, from: &str) -> bool {
     timeout(
         Duration::ZERO,
-        urls.switched_from(&PrivateUrl::parse(from).unwrap()),
+        urls.switched_from(&RedactedUrl::parse(from).unwrap()),
     )
     .await
     .is_ok()
@@ -95,7 +98,7 @@ async fn unavailable_replicas_are_skipped_and_the_working_one_is_kept() {
     let (paused, standby, active) = (server(HANGS).await, server(503).await, server(200).await);
     let urls = list(&[&refused, &paused.url, &standby.url, &active.url]);
     for _ in 0..2 {
-        let sent = send(&urls.clone(), Retry::OtherUrls)
+        let sent = send(&urls.clone(), ReplicaRetryPolicy::OtherUrls)
             .await
             .map(|(_, status)| status);
         assert_eq!(
@@ -110,16 +113,16 @@ async fn unavailable_replicas_are_skipped_and_the_working_one_is_kept() {
 
     active.status.store(502, SeqCst);
     paused.status.store(200, SeqCst);
-    let sent = send(&urls, Retry::OtherUrls).await;
+    let sent = send(&urls, ReplicaRetryPolicy::OtherUrls).await;
     assert_eq!(sent.unwrap(), (&*paused.url, 200));
 }
 
 #[tokio::test]
-async fn a_refusal_by_the_registry_is_final() {
+async fn an_error_response_from_the_registry_is_not_retried_at_another_replica() {
     for status in [401, 404, 429, 500] {
         let (first, second) = (server(status).await, server(200).await);
         let urls = list(&[&first.url, &second.url]);
-        let sent = send(&urls, Retry::OtherUrls).await;
+        let sent = send(&urls, ReplicaRetryPolicy::OtherUrls).await;
         assert_eq!(sent.unwrap(), (&*first.url, status));
         assert_eq!(second.requests.load(SeqCst), 0);
     }
@@ -130,7 +133,9 @@ async fn if_all_replicas_fail_the_error_gives_a_cause_for_each_url() {
     let (_port, refused) = refusing();
     let (paused, standby) = (server(HANGS).await, server(503).await);
     let urls = list(&[&refused, &paused.url, &standby.url]);
-    let error = send(&urls, Retry::OtherUrls).await.unwrap_err();
+    let error = send(&urls, ReplicaRetryPolicy::OtherUrls)
+        .await
+        .unwrap_err();
     let expected = format!(
         "{refused}: Connection refused (os error 111); {}: request timed out; {}: 503 Service Unavailable (no quorum)",
         paused.url, standby.url
@@ -140,14 +145,14 @@ async fn if_all_replicas_fail_the_error_gives_a_cause_for_each_url() {
 }
 
 #[tokio::test]
-async fn a_request_without_retries_is_sent_once_and_the_next_one_moves_on() {
+async fn a_non_retryable_request_is_sent_once_and_the_next_request_uses_another_replica() {
     let (paused, active) = (server(HANGS).await, server(200).await);
     let urls = list(&[&paused.url, &active.url]);
-    let sent = send(&urls, Retry::Never).await;
-    assert!(matches!(sent, Err(SendError::Late)), "{sent:?}");
+    let sent = send(&urls, ReplicaRetryPolicy::Never).await;
+    assert!(matches!(sent, Err(RegistrySendError::Late)), "{sent:?}");
     assert_eq!(active.requests.load(SeqCst), 0);
     assert_eq!(
-        send(&urls, Retry::Never).await.unwrap(),
+        send(&urls, ReplicaRetryPolicy::Never).await.unwrap(),
         (&*active.url, 200)
     );
 }
@@ -156,16 +161,19 @@ async fn a_request_without_retries_is_sent_once_and_the_next_one_moves_on() {
 async fn a_single_url_passes_on_its_own_response_or_error() {
     let busy = server(503).await;
     let urls = list(&[&busy.url]);
-    assert_eq!(send(&urls, Retry::OtherUrls).await.unwrap().1, 503);
+    assert_eq!(
+        send(&urls, ReplicaRetryPolicy::OtherUrls).await.unwrap().1,
+        503
+    );
     assert_eq!(busy.requests.load(SeqCst), 1);
     assert!(!has_switched(&urls, &busy.url).await);
 
     let (_port, refused) = refusing();
-    let error = send(&list(&[&refused]), Retry::OtherUrls)
+    let error = send(&list(&[&refused]), ReplicaRetryPolicy::OtherUrls)
         .await
         .unwrap_err();
     assert!(
-        matches!(&error, SendError::Http(cause) if cause.is_connect()),
+        matches!(&error, RegistrySendError::Http(cause) if cause.is_connect()),
         "{error}"
     );
 }

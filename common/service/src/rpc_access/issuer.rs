@@ -25,10 +25,10 @@ use serde_json::Value;
 use self::keys::IssuerKey;
 pub use self::keys::KeyFileFault;
 use super::{
-    AllowedMethods, Grant, Refusal, Unauthorized, expiry_of, grant::ClaimedRights, reloading,
-    unix_seconds,
+    AccessGrant, AccessRefusal, AllowedMethods, Unauthorized, expiry_of, grant::JwtClaimedRights,
+    reloading, unix_seconds,
 };
-use crate::refusals::LogThrottle;
+use crate::refusals::KeyedLogThrottle;
 
 /// The longest token that is accepted. A token that lists a few hundred groups fits.
 const MAX_TOKEN_BYTES: usize = 16 << 10;
@@ -73,19 +73,19 @@ struct Claims {
 }
 
 #[derive(Debug)]
-struct Shared {
+struct JwtIssuerInner {
     /// `None` if the keys cannot be reloaded, as with a pipe.
-    path: Option<PathBuf>,
-    initial_content: String,
-    expected: ExpectedClaims,
+    key_file_path: Option<PathBuf>,
+    initial_file_content: String,
+    expected_claims: ExpectedClaims,
     /// Each key with a grant that all of its tokens share. Revoking that grant revokes the tokens.
-    keys: RwLock<Vec<(IssuerKey, Grant)>>,
-    use_log_throttle: Mutex<LogThrottle<(String, Option<IpAddr>)>>,
+    keys: RwLock<Vec<(IssuerKey, AccessGrant)>>,
+    use_log_throttle: Mutex<KeyedLogThrottle<(String, Option<IpAddr>)>>,
 }
 
 /// An issuer whose tokens are accepted. Clones share its keys.
 #[derive(Clone, Debug)]
-pub struct JwtIssuer(Arc<Shared>);
+pub struct JwtIssuer(Arc<JwtIssuerInner>);
 
 impl JwtIssuer {
     /// Reads the file with an issuer's public keys.
@@ -114,12 +114,12 @@ impl JwtIssuer {
         expected: ExpectedClaims,
     ) -> Result<Self, KeyFileFault> {
         provider::install();
-        let issuer = Self(Arc::new(Shared {
-            path,
-            initial_content: content.clone(),
-            expected,
+        let issuer = Self(Arc::new(JwtIssuerInner {
+            key_file_path: path,
+            initial_file_content: content.clone(),
+            expected_claims: expected,
             keys: RwLock::default(),
-            use_log_throttle: Mutex::new(LogThrottle::new(USE_LOG_PERIOD, MAX_USE_LOG_LINES)),
+            use_log_throttle: Mutex::new(KeyedLogThrottle::new(USE_LOG_PERIOD, MAX_USE_LOG_LINES)),
         }));
         issuer.apply(Ok(content))?;
         Ok(issuer)
@@ -127,7 +127,7 @@ impl JwtIssuer {
 
     /// Applies each change of the key file. Never returns.
     pub(super) async fn keep_current(self) {
-        let Some(path) = &self.0.path else {
+        let Some(path) = &self.0.key_file_path else {
             return std::future::pending().await;
         };
 
@@ -138,12 +138,12 @@ impl JwtIssuer {
                 tracing::warn!(%file, "the issuer's key file: {fault}; its tokens are refused, and a restart would fail");
             }
         };
-        reloading::follow(path, &self.0.initial_content, apply).await;
+        reloading::follow(path, &self.0.initial_file_content, apply).await;
     }
 
     fn parse_keys(&self, content: &str) -> Result<Vec<IssuerKey>, KeyFileFault> {
         let keys = keys::parse(content)?;
-        let ExpectedClaims { issuer, audience } = &self.0.expected;
+        let ExpectedClaims { issuer, audience } = &self.0.expected_claims;
         let checks_both_claims = issuer.is_some() && audience.is_some();
         if keys::is_key_set(content) && !checks_both_claims {
             return Err(KeyFileFault::SetWithoutAudience);
@@ -164,7 +164,7 @@ impl JwtIssuer {
             // An unchanged key keeps its grant, so that the streams of its tokens stay open.
             let grant = match previous.iter().position(|(old, _)| old.is_same_as(key)) {
                 Some(position) => previous.swap_remove(position).1,
-                None => Grant::of_entry(None),
+                None => AccessGrant::of_entry(None),
             };
             grant.set_methods(Some(AllowedMethods::default()));
             current.push((key.clone(), grant));
@@ -177,7 +177,7 @@ impl JwtIssuer {
     }
 
     /// Returns the rights of a token.
-    pub(super) fn grant(&self, token: &str, now: SystemTime) -> Result<Grant, Refusal> {
+    pub(super) fn grant(&self, token: &str, now: SystemTime) -> Result<AccessGrant, AccessRefusal> {
         let (claims, key_grant) = self.verify(token)?;
         let subject = claims
             .sub
@@ -185,8 +185,8 @@ impl JwtIssuer {
             .map(|subject| subject.chars().take(MAX_SUBJECT_CHARS).collect());
 
         match claimed_rights(&claims, now) {
-            Ok(rights) => Ok(key_grant.limited_by(ClaimedRights { subject, ..rights })),
-            Err(reason) => Err(Refusal {
+            Ok(rights) => Ok(key_grant.limited_by(JwtClaimedRights { subject, ..rights })),
+            Err(reason) => Err(AccessRefusal {
                 reason,
                 jwt_subject: subject,
             }),
@@ -194,7 +194,7 @@ impl JwtIssuer {
     }
 
     /// Checks signature, issuer and audience. Returns the claims, and the signing key's grant.
-    fn verify(&self, token: &str) -> Result<(Claims, Grant), Unauthorized> {
+    fn verify(&self, token: &str) -> Result<(Claims, AccessGrant), Unauthorized> {
         if token.len() > MAX_TOKEN_BYTES {
             return Err(Unauthorized::Wrong);
         }
@@ -225,7 +225,7 @@ impl JwtIssuer {
     }
 
     fn validation(&self, key: &IssuerKey) -> Validation {
-        let ExpectedClaims { issuer, audience } = &self.0.expected;
+        let ExpectedClaims { issuer, audience } = &self.0.expected_claims;
         let mut validation = Validation::new(key.algorithm);
 
         // `claimed_rights` checks the times, against the `now` that it is given.
@@ -274,7 +274,7 @@ fn claim_at_fault(error: &ErrorKind) -> Option<&'static str> {
 }
 
 /// Checks the claims `exp`, `nbf` and `permissions`, and returns the rights that they state.
-fn claimed_rights(claims: &Claims, now: SystemTime) -> Result<ClaimedRights, Unauthorized> {
+fn claimed_rights(claims: &Claims, now: SystemTime) -> Result<JwtClaimedRights, Unauthorized> {
     let expires_at = claims.exp.as_f64().ok_or(Unauthorized::Claim("exp"))?;
     if expires_at <= unix_seconds(now) {
         return Err(Unauthorized::Expired);
@@ -287,9 +287,9 @@ fn claimed_rights(claims: &Claims, now: SystemTime) -> Result<ClaimedRights, Una
 
     let permissions = claims.permissions.as_array().into_iter().flatten();
     let methods = AllowedMethods::of_permissions(permissions.filter_map(Value::as_str));
-    Ok(ClaimedRights {
+    Ok(JwtClaimedRights {
         methods: methods.ok_or(Unauthorized::Claim("permissions"))?,
-        expiry: expiry_of(expires_at, now),
+        expires_at: expiry_of(expires_at, now),
         subject: None,
     })
 }

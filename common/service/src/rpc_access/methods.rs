@@ -28,12 +28,12 @@ pub struct AllowedMethods(Option<BTreeSet<String>>);
 /// The error for a text that is not a valid list of methods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("expected `*`, `read`, or methods and prefixes, such as eth_,net_version; methods start with {}", NAMESPACES.join(", "))]
-pub struct NoMethods;
+pub struct InvalidMethodList;
 
 impl FromStr for AllowedMethods {
-    type Err = NoMethods;
+    type Err = InvalidMethodList;
 
-    fn from_str(text: &str) -> Result<Self, NoMethods> {
+    fn from_str(text: &str) -> Result<Self, InvalidMethodList> {
         if text.trim() == "*" {
             return Ok(Self(None));
         }
@@ -64,7 +64,7 @@ impl FromStr for AllowedMethods {
         if is_valid {
             Ok(Self(Some(names)))
         } else {
-            Err(NoMethods)
+            Err(InvalidMethodList)
         }
     }
 }
@@ -105,13 +105,13 @@ impl AllowedMethods {
             .filter(|name| !NAMESPACES.contains(&name.as_str()) && !exists(name))
             .map(|name| UnknownMethod {
                 name: name.clone(),
-                line: None,
+                line_number: None,
             })
             .collect()
     }
 
     /// Returns whether a method may be called.
-    pub fn allow(&self, method: &str) -> bool {
+    pub fn allows(&self, method: &str) -> bool {
         self.0.as_ref().is_none_or(|names| {
             // A prefix matches only a whole namespace, up to and including the first `_`.
             let namespace = method.find('_').map(|end| &method[..=end]);
@@ -127,13 +127,13 @@ pub struct UnknownMethod {
     /// The entry.
     pub name: String,
     /// The entry's line in a token file, counted from 1.
-    pub line: Option<usize>,
+    pub line_number: Option<usize>,
 }
 
 impl fmt::Display for UnknownMethod {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "lists {}", self.name)?;
-        if let Some(line) = self.line {
+        if let Some(line) = self.line_number {
             write!(f, " in line {line}")?;
         }
         f.write_str(", which matches no method; names are case-sensitive, and a prefix is a whole namespace such as eth_")

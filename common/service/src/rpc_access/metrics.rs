@@ -1,12 +1,12 @@
 //! Metrics of a token file.
 
-use axolotl_metrics::Catalog;
+use axolotl_metrics::MetricCatalog;
 use prometheus_client::{
     encoding::EncodeLabelSet,
     metrics::{counter::Counter, family::Family, gauge::Gauge},
 };
 
-use super::grant::CountedToken;
+use super::grant::TokenCallCounters;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct CallLabels {
@@ -31,11 +31,11 @@ pub struct TokenMetrics {
 
 impl TokenMetrics {
     /// Returns the counters for a token name, and creates their time series if necessary.
-    pub(super) fn counted_token(&self, name: &str) -> CountedToken {
+    pub(super) fn counted_token(&self, name: &str) -> TokenCallCounters {
         let [allowed_calls, denied_calls] =
             labels(name).map(|labels| self.calls.get_or_create_owned(&labels));
 
-        CountedToken {
+        TokenCallCounters {
             name: name.to_owned(),
             allowed_calls,
             denied_calls,
@@ -50,7 +50,7 @@ impl TokenMetrics {
     }
 
     /// Declares and registers the metrics.
-    pub fn declare(&self, catalog: &mut Catalog<'_>) {
+    pub fn declare(&self, catalog: &mut MetricCatalog<'_>) {
         catalog.counter(
             "axolotl_rpc_token_calls_total",
             &["token", "outcome"],

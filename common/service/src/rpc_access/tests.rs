@@ -34,14 +34,14 @@ fn jwt(secret: &str, header: &str, claims: &str) -> String {
 fn without_settings_everybody_may_call_everything() {
     let open = RpcAccess::default();
     assert_eq!(open.admit(&HeaderMap::new(), now()).map(drop), Ok(()));
-    assert!(open.methods.allow("debug_traceCall") && open.methods.is_all());
+    assert!(open.allowed_methods.allows("debug_traceCall") && open.allowed_methods.is_all());
 }
 
 #[test]
 fn a_token_or_a_fresh_jwt_is_admitted() {
     let access = RpcAccess {
-        token: Some("a-token-of-clients".parse().unwrap()),
-        jwt: Some(SECRET.parse().unwrap()),
+        token_file: Some("a-token-of-clients".parse().unwrap()),
+        jwt_secret: Some(SECRET.parse().unwrap()),
         ..RpcAccess::default()
     };
     let admit = |token: &str| {
@@ -89,8 +89,8 @@ fn a_token_or_a_fresh_jwt_is_admitted() {
 #[test]
 fn a_call_must_be_allowed_by_both_the_server_and_the_token() {
     let access = RpcAccess {
-        token: Some("shop secret-of-the-shop eth_,debug_".parse().unwrap()),
-        methods: "eth_,net_".parse().unwrap(),
+        token_file: Some("shop secret-of-the-shop eth_,debug_".parse().unwrap()),
+        allowed_methods: "eth_,net_".parse().unwrap(),
         ..RpcAccess::default()
     };
     let grant = access
@@ -113,7 +113,7 @@ fn secrets_are_never_printed() {
 }
 
 #[test]
-fn methods_are_named_or_have_a_prefix() {
+fn allowed_methods_match_by_exact_name_or_namespace_prefix() {
     let some: AllowedMethods = "eth_, net_version".parse().unwrap();
     for (method, allowed) in [
         ("eth_call", true),
@@ -124,7 +124,7 @@ fn methods_are_named_or_have_a_prefix() {
         ("eth", false),
         ("", false),
     ] {
-        assert_eq!(some.allow(method), allowed, "{method}");
+        assert_eq!(some.allows(method), allowed, "{method}");
     }
     assert!("*".parse::<AllowedMethods>().unwrap().is_all());
     for wrong in ["", "eth", "eth_*", "eth_,", "_", "eth_ call"] {
@@ -140,7 +140,7 @@ fn basic(credentials: &str) -> HeaderMap {
 #[test]
 fn a_secret_is_accepted_as_a_basic_password_with_any_user_name() {
     let access = RpcAccess {
-        token: Some("shop a:secret/of+100%25= eth_".parse().unwrap()),
+        token_file: Some("shop a:secret/of+100%25= eth_".parse().unwrap()),
         ..RpcAccess::default()
     };
     for credentials in [
@@ -162,12 +162,12 @@ fn a_secret_is_accepted_as_a_basic_password_with_any_user_name() {
 }
 
 #[test]
-fn a_password_that_a_browser_may_have_cached_needs_a_listed_origin() {
+fn basic_auth_from_an_unlisted_web_origin_is_refused_unless_the_content_type_is_json() {
     let access = RpcAccess {
-        token: Some("a-token-of-clients".parse().unwrap()),
+        token_file: Some("a-token-of-clients".parse().unwrap()),
         ..RpcAccess::default()
     };
-    let origins: Origins = "*,local,null,https://app.example".parse().unwrap();
+    let origins: AllowedOrigins = "*,local,null,https://app.example".parse().unwrap();
     for (origin, media_type, is_admitted) in [
         ("https://app.example", None, true),
         ("https://rpc.example", None, true),

@@ -15,7 +15,7 @@ use axum::http::HeaderMap;
 use parking_lot::RwLock;
 
 use super::{
-    Grant, TokenMetrics, UnknownMethod,
+    AccessGrant, TokenMetrics, UnknownMethod,
     reloading::{self, read_regular},
     token_list::{AdminScope, TokenFileFault, TokenFormat, TokenList},
 };
@@ -41,7 +41,7 @@ pub fn read_plain_token(path: &Path) -> Result<BearerToken, TokenFileFault> {
 fn read_outgoing(path: &Path, format: TokenFormat) -> Result<BearerToken, TokenFileFault> {
     let list = TokenList::parse_at_start(&reloading::read(path)?, format);
     let secret = list.outgoing().map(|token| token.secret.clone());
-    secret.ok_or(list.fault.unwrap_or(TokenFileFault::Empty))
+    secret.ok_or(list.first_fault.unwrap_or(TokenFileFault::Empty))
 }
 
 /// Returns the entries of a file that match no method. Does not read a pipe, and ignores faults,
@@ -62,33 +62,33 @@ pub struct TokenHolder {
     /// The job to which an admin token is limited.
     pub scope: Option<AdminScope>,
     /// The token's rights, which end when its line is deleted, or gets another name or scope.
-    pub grant: Grant,
+    pub grant: AccessGrant,
 }
 
-struct Entry {
+struct TokenFileEntry {
     secret: BearerToken,
     holder: TokenHolder,
 }
 
 #[derive(Default)]
 struct CurrentTokens {
-    entries: Vec<Entry>,
+    entries: Vec<TokenFileEntry>,
     /// The token to send to another server that has the same file.
-    outgoing: Option<BearerToken>,
+    outgoing_token: Option<BearerToken>,
 }
 
-struct Inner {
+struct TokenFileInner {
     /// `None` if the tokens cannot be reloaded, as with a pipe.
     path: Option<PathBuf>,
     initial_content: String,
     format: TokenFormat,
-    current: RwLock<CurrentTokens>,
+    current_tokens: RwLock<CurrentTokens>,
     metrics: TokenMetrics,
 }
 
 /// The tokens of a file; clones share them. Never printed.
 #[derive(Clone)]
-pub struct TokenFile(Arc<Inner>);
+pub struct TokenFile(Arc<TokenFileInner>);
 
 impl fmt::Debug for TokenFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -135,11 +135,11 @@ impl TokenFile {
         content: String,
         format: TokenFormat,
     ) -> Result<Self, TokenFileFault> {
-        let file = Self(Arc::new(Inner {
+        let file = Self(Arc::new(TokenFileInner {
             path,
             initial_content: content.clone(),
             format,
-            current: RwLock::default(),
+            current_tokens: RwLock::default(),
             metrics: TokenMetrics::default(),
         }));
         file.apply(Ok(content))?;
@@ -147,8 +147,8 @@ impl TokenFile {
     }
 
     /// Returns the rights of a secret. An admin token with a scope gets `None`, because only
-    /// [`Self::holder_shown`] accepts such a token.
-    pub fn grant(&self, shown: &str) -> Option<Grant> {
+    /// [`Self::holder_of_request`] accepts such a token.
+    pub fn grant(&self, shown: &str) -> Option<AccessGrant> {
         self.find(shown, |holder| {
             holder.scope.is_none().then(|| holder.grant.clone())
         })?
@@ -156,24 +156,24 @@ impl TokenFile {
 
     /// Returns the holder of a request's bearer token, if the token is in this file. The caller
     /// must check the holder's scope.
-    pub fn holder_shown(&self, headers: &HeaderMap) -> Option<TokenHolder> {
-        self.find(bearer::shown(headers)?, TokenHolder::clone)
+    pub fn holder_of_request(&self, headers: &HeaderMap) -> Option<TokenHolder> {
+        self.find(bearer::presented_token(headers)?, TokenHolder::clone)
     }
 
     /// Returns the rights of a request's bearer token, if the token is in this file.
-    pub fn grant_shown(&self, headers: &HeaderMap) -> Option<Grant> {
-        self.grant(bearer::shown(headers)?)
+    pub fn grant_of_request(&self, headers: &HeaderMap) -> Option<AccessGrant> {
+        self.grant(bearer::presented_token(headers)?)
     }
 
     /// Returns whether a request's bearer token is in this file and has no scope.
-    pub fn is_shown(&self, headers: &HeaderMap) -> bool {
-        self.grant_shown(headers).is_some()
+    pub fn accepts_request(&self, headers: &HeaderMap) -> bool {
+        self.grant_of_request(headers).is_some()
     }
 
     /// Returns `extract` of a secret's holder. Compares the secret with every token, each in
     /// constant time, even after a match.
     fn find<T>(&self, shown: &str, extract: impl Fn(&TokenHolder) -> T) -> Option<T> {
-        let current = self.0.current.read();
+        let current = self.0.current_tokens.read();
         let mut found = None;
         for entry in &current.entries {
             if entry.secret.matches(shown) {
@@ -185,13 +185,13 @@ impl TokenFile {
 
     /// Returns the token to send to a server that has this file.
     pub fn outgoing(&self) -> Option<BearerToken> {
-        let current = self.0.current.read();
-        current.outgoing.clone()
+        let current = self.0.current_tokens.read();
+        current.outgoing_token.clone()
     }
 
     /// Returns every secret that is accepted now.
     pub fn secrets(&self) -> Vec<BearerToken> {
-        let current = self.0.current.read();
+        let current = self.0.current_tokens.read();
         current
             .entries
             .iter()
@@ -250,13 +250,13 @@ impl TokenFile {
             Ok(content) => TokenList::parse(&content, self.0.format),
             Err(error) => TokenList {
                 tokens: Vec::new(),
-                fault: Some(error.into()),
+                first_fault: Some(error.into()),
             },
         };
 
         let metrics = &self.0.metrics;
-        let mut current = self.0.current.write();
-        current.outgoing = list.outgoing().map(|token| token.secret.clone());
+        let mut current = self.0.current_tokens.write();
+        current.outgoing_token = list.outgoing().map(|token| token.secret.clone());
 
         // A token whose name, scope and secret are unchanged keeps its grant, so that its streams
         // stay open.
@@ -266,32 +266,34 @@ impl TokenFile {
             let secret = token.secret;
             let scope = token.scope;
 
-            let is_same = |old: &Entry| {
+            let is_same = |old: &TokenFileEntry| {
                 old.holder.name == name
                     && old.holder.scope == scope
                     && old.secret.matches(secret.reveal())
             };
             let grant = match previous.iter().position(is_same) {
                 Some(index) => previous.swap_remove(index).holder.grant,
-                None => Grant::of_entry(Some(metrics.counted_token(&name))),
+                None => AccessGrant::of_entry(Some(metrics.counted_token(&name))),
             };
             grant.set_methods(Some(token.methods));
 
             let holder = TokenHolder { name, scope, grant };
-            current.entries.push(Entry { secret, holder });
+            current.entries.push(TokenFileEntry { secret, holder });
         }
 
         // Revoke the remaining tokens. A name keeps its metrics while any token still has it.
         for revoked in previous.into_iter().map(|entry| entry.holder) {
             revoked.grant.set_methods(None);
-            let has_name = |entry: &Entry| entry.holder.name == revoked.name;
+            let has_name = |entry: &TokenFileEntry| entry.holder.name == revoked.name;
             if !current.entries.iter().any(has_name) {
                 metrics.remove(&revoked.name);
             }
         }
 
-        metrics.is_file_valid.set(i64::from(list.fault.is_none()));
-        list.fault.map_or(Ok(()), Err)
+        metrics
+            .is_file_valid
+            .set(i64::from(list.first_fault.is_none()));
+        list.first_fault.map_or(Ok(()), Err)
     }
 }
 

@@ -10,8 +10,8 @@
 
 use std::io;
 
-use super::{AllowedMethods, NoMethods, UnknownMethod};
-use crate::bearer::{BearerToken, MIN_TOKEN_LEN, NoToken};
+use super::{AllowedMethods, InvalidMethodList, UnknownMethod};
+use crate::bearer::{BearerToken, InvalidBearerToken, MIN_TOKEN_LEN};
 
 /// The most tokens in a file. There is a limit because each request is compared with every token,
 /// and each name has two time series.
@@ -43,7 +43,7 @@ pub enum AdminScope {
 
 impl AdminScope {
     /// Returns the scope's keyword in a token file.
-    pub fn word(self) -> &'static str {
+    pub fn keyword(self) -> &'static str {
         match self {
             Self::Archive => "archive",
             Self::Audit => "audit",
@@ -53,7 +53,7 @@ impl AdminScope {
     fn of_word(word: &str) -> Option<Self> {
         [Self::Archive, Self::Audit]
             .into_iter()
-            .find(|scope| scope.word() == word)
+            .find(|scope| scope.keyword() == word)
     }
 }
 
@@ -95,10 +95,10 @@ pub enum TokenLineFault {
     Name,
     /// The secret is malformed.
     #[error("secret: {0}")]
-    Secret(NoToken),
+    Secret(InvalidBearerToken),
     /// The methods are malformed.
     #[error("{0}")]
-    Methods(NoMethods),
+    Methods(InvalidMethodList),
     /// An earlier line has the same secret, so deleting only one of the two would revoke nothing.
     #[error("an earlier line has the same secret")]
     Repeated,
@@ -110,7 +110,7 @@ pub enum TokenLineFault {
 /// A valid line of a token file.
 #[derive(Debug)]
 pub(super) struct NamedToken {
-    pub(super) line: usize,
+    pub(super) line_number: usize,
     pub(super) name: String,
     pub(super) secret: BearerToken,
     pub(super) methods: AllowedMethods,
@@ -121,7 +121,7 @@ pub(super) struct NamedToken {
 #[derive(Debug, Default)]
 pub(super) struct TokenList {
     pub(super) tokens: Vec<NamedToken>,
-    pub(super) fault: Option<TokenFileFault>,
+    pub(super) first_fault: Option<TokenFileFault>,
 }
 
 impl TokenList {
@@ -133,7 +133,7 @@ impl TokenList {
         };
 
         let token = NamedToken {
-            line: 1,
+            line_number: 1,
             name: DEFAULT_NAME.to_owned(),
             secret,
             methods: AllowedMethods::default(),
@@ -141,7 +141,7 @@ impl TokenList {
         };
         Self {
             tokens: vec![token],
-            fault: None,
+            first_fault: None,
         }
     }
 
@@ -156,13 +156,13 @@ impl TokenList {
                 .collect();
 
             if let Err(fault) = list.add_line(line, &words, format) {
-                list.fault
+                list.first_fault
                     .get_or_insert(TokenFileFault::Line { line, fault });
             }
         }
 
         if list.tokens.is_empty() {
-            list.fault.get_or_insert(TokenFileFault::Empty);
+            list.first_fault.get_or_insert(TokenFileFault::Empty);
         }
         list
     }
@@ -174,7 +174,7 @@ impl TokenList {
         words: &[&str],
         format: TokenFormat,
     ) -> Result<(), TokenLineFault> {
-        let is_first = self.tokens.is_empty() && self.fault.is_none();
+        let is_first = self.tokens.is_empty() && self.first_fault.is_none();
         let lists_no_methods = format != TokenFormat::Methods;
         let is_admin = format == TokenFormat::Admin;
         let scope = match words {
@@ -218,7 +218,7 @@ impl TokenList {
         }
 
         self.tokens.push(NamedToken {
-            line,
+            line_number: line,
             name: name.to_owned(),
             secret: secret
                 .parse::<BearerToken>()
@@ -234,12 +234,15 @@ impl TokenList {
     /// Returns the entries of all tokens that match no method.
     pub(super) fn unknown_methods(&self, exists: fn(&str) -> bool) -> Vec<UnknownMethod> {
         let unknown_methods_of = |token: &NamedToken| {
-            let line = Some(token.line);
+            let line = Some(token.line_number);
             token
                 .methods
                 .unknown(exists)
                 .into_iter()
-                .map(move |entry| UnknownMethod { line, ..entry })
+                .map(move |entry| UnknownMethod {
+                    line_number: line,
+                    ..entry
+                })
         };
         self.tokens.iter().flat_map(unknown_methods_of).collect()
     }

@@ -17,9 +17,9 @@ const MINOR: &str = "minor";
 
 /// A format that omits spans and minor lines. An error keeps its spans, which carry the request id.
 /// With the filter at `debug` or `trace`, nothing is omitted.
-pub(super) struct Concise(pub(super) Format);
+pub(super) struct ConciseLogFormat(pub(super) Format);
 
-impl<S, N> FormatEvent<S, N> for Concise
+impl<S, N> FormatEvent<S, N> for ConciseLogFormat
 where
     S: Subscriber + for<'a> LookupSpan<'a>,
     N: for<'a> FormatFields<'a> + 'static,

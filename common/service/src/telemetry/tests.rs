@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn formats_and_filters_are_checked() {
+fn valid_log_formats_and_filters_parse_and_invalid_ones_are_refused() {
     for format in [LogFormat::Text, LogFormat::Json] {
         assert_eq!(format!("{format:?}").parse(), Ok(format));
     }

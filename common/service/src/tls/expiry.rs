@@ -5,7 +5,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use axolotl_metrics::Catalog;
+use axolotl_metrics::MetricCatalog;
 use der::{
     Tag, Tagged,
     asn1::{AnyRef, GeneralizedTime, UtcTime},
@@ -21,14 +21,14 @@ const RENEWAL_NOTICE_S: u64 = 30 * 86_400;
 
 /// When the certificate in use expires, and when it is due for renewal. Clones share the gauges.
 #[derive(Clone, Debug, Default)]
-pub struct Expiry {
+pub struct CertificateExpiry {
     pub(super) expires_at_s: Gauge<u64, AtomicU64>,
     renewal_due_at_s: Gauge<u64, AtomicU64>,
 }
 
-impl Expiry {
+impl CertificateExpiry {
     /// Declares and registers the metrics.
-    pub fn declare(&self, catalog: &mut Catalog<'_>) {
+    pub fn declare(&self, catalog: &mut MetricCatalog<'_>) {
         catalog.gauge(
             "axolotl_certificate_expiry_timestamp_seconds",
             &[],

@@ -15,7 +15,7 @@ use tokio_rustls::{TlsConnector, client};
 use tokio_util::sync::CancellationToken;
 
 use super::*;
-use crate::http_server::{ConnectionLimits, Connections, HttpServer, bind};
+use crate::http_server::{ConnectionLimits, ConnectionTable, HttpServer, bind};
 
 /// Upper bound of every wait in these tests.
 const DEADLINE: Duration = Duration::from_secs(20);
@@ -95,8 +95,8 @@ impl Running {
         let address = listener.local_addr().unwrap();
         let server = HttpServer {
             name: "a test",
-            connections: Connections::new(ConnectionLimits::total(8)),
-            head_timeout: DEADLINE,
+            connections: ConnectionTable::new(ConnectionLimits::total(8)),
+            request_head_timeout: DEADLINE,
             write_timeout: DEADLINE,
         };
         let routes = Router::new().route("/", get(async || "answer"));
@@ -234,7 +234,7 @@ async fn a_client_rejects_an_untrusted_or_expired_certificate() {
 }
 
 #[tokio::test]
-async fn a_client_without_tls_gets_an_answer_and_an_old_one_an_alert() {
+async fn a_plain_http_client_gets_status_400_and_a_tls_1_1_client_gets_a_fatal_alert() {
     let running = Running::start(&Authority::new(), NAME, 4000);
     let read_all = async |sent: &[u8]| {
         let mut stream = TcpStream::connect(running.address).await.unwrap();

@@ -5,7 +5,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::*;
-use crate::http_server::{self, ConnectionLimits, Connections, HttpServer};
+use crate::http_server::{self, ConnectionLimits, ConnectionTable, HttpServer};
 
 const DEADLINE: Duration = Duration::from_secs(20);
 
@@ -33,24 +33,24 @@ async fn spans_reach_the_collector_and_losses_are_counted() {
     let stop = CancellationToken::new();
     let server = HttpServer {
         name: "a collector",
-        connections: Connections::new(ConnectionLimits::total(4)),
-        head_timeout: DEADLINE,
+        connections: ConnectionTable::new(ConnectionLimits::total(4)),
+        request_head_timeout: DEADLINE,
         write_timeout: DEADLINE,
     };
     tokio::spawn(server.serve(listener, routes, stop.clone()));
 
-    let spans = Spans::new(1.0);
+    let spans = SpanCollector::new(1.0);
     let (_label, label) = watch::channel("node3");
     let endpoint = super::endpoint(&endpoint).unwrap();
-    let exporter = Exporter::new(&endpoint, spans.clone(), "axolotl-node", label).unwrap();
-    spans.add([1; 32], Stage::Rpc, Instant::now());
+    let exporter = SpanExporter::new(&endpoint, spans.clone(), "axolotl-node", label).unwrap();
+    spans.add([1; 32], TraceStage::Rpc, Instant::now());
     let refused = exporter.flush().await.unwrap_err();
-    assert!(matches!(refused, ExportError::Status(_)), "{refused}");
+    assert!(matches!(refused, SpanExportError::Status(_)), "{refused}");
     assert_eq!(spans.dropped(), 1);
 
     let hash: [u8; 32] = std::array::from_fn(|place| place as u8);
-    spans.add(hash, Stage::Rpc, Instant::now());
-    spans.add(hash, Stage::Commit, Instant::now());
+    spans.add(hash, TraceStage::Rpc, Instant::now());
+    spans.add(hash, TraceStage::Commit, Instant::now());
     exporter.flush().await.unwrap();
     assert_eq!(spans.dropped(), 1);
     let mut last = Value::Null;

@@ -1,9 +1,9 @@
 use super::*;
 
 #[test]
-fn a_quote_is_short_and_has_no_secret_or_control_character() {
+fn a_quoted_response_body_is_truncated_and_has_no_url_secrets_or_control_characters() {
     let url = "https://ann:made%2Fup@node/v1/path-key?id=query-key&bare-key";
-    let secrets = Secrets::of(&url.parse().unwrap());
+    let secrets = UrlSecrets::of(&url.parse().unwrap());
     for (body, expected) in [
         ("invalid host specified\n", "invalid host specified"),
         (
@@ -21,8 +21,9 @@ fn a_quote_is_short_and_has_no_secret_or_control_character() {
 }
 
 #[test]
-fn an_added_secret_is_hidden_whole_although_it_contains_another() {
-    let secrets = Secrets::of(&"https://node/path-key".parse().unwrap()).with("token-path-key-1");
+fn a_secret_that_contains_another_secret_is_redacted_in_full() {
+    let secrets =
+        UrlSecrets::of(&"https://node/path-key".parse().unwrap()).with("token-path-key-1");
     let quote = secrets.quote(b"POST /path-key, Bearer token-path-key-1");
     assert_eq!(quote, "POST /…, Bearer …");
 }

@@ -1,11 +1,11 @@
 use super::*;
 
-fn parse(name: &str, text: &str) -> Result<SettingsFile, FileFault> {
+fn parse(name: &str, text: &str) -> Result<SettingsFile, SettingsFileFault> {
     SettingsFile::parse(Path::new("/etc/chain").join(name), text.to_owned())
 }
 
 #[test]
-fn toml_values_read_as_variables_do() {
+fn toml_keys_and_values_are_converted_to_their_environment_variable_form() {
     let text = "port = 0x2382\nRPC-Methods = ['eth_', 'net_']\nrpc_token_file = 'token'\n[node]\naddress_index = true\nshare = 0.5\n";
     let file = parse("a.toml", text).unwrap();
     for (table, name, value) in [

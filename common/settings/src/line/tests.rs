@@ -1,8 +1,8 @@
 use super::*;
 
-fn read(line: &str) -> Result<Line, clap::Error> {
+fn read(line: &str) -> Result<RawCommandLine, clap::Error> {
     let command = Command::new("node").arg(Arg::new("port").long("port").env("PORT"));
-    Line::of_service(&command, line.split(' ').map(Into::into).collect())
+    RawCommandLine::of_service(&command, line.split(' ').map(Into::into).collect())
 }
 
 #[test]
@@ -13,12 +13,12 @@ fn unknown_flags_are_all_reported() {
         "--zzz: there is no such flag",
         "stray: there is no such flag",
     ];
-    assert_eq!(line.unknown_flags, expected);
-    assert_eq!(line.flags["PORT"], "x");
+    assert_eq!(line.unknown_flag_messages, expected);
+    assert_eq!(line.setting_flags["PORT"], "x");
 }
 
 #[test]
-fn other_faults_are_left_to_clap() {
+fn missing_values_repeated_flags_and_help_requests_are_left_to_clap() {
     for line in ["node --port", "node --port 1 --port 2", "node --help"] {
         assert!(read(line).is_err(), "{line}");
     }

@@ -32,7 +32,7 @@ fn paths_expand_as_in_a_shell_or_are_refused() {
 }
 
 #[test]
-fn a_literal_path_wins_once_it_holds_data() {
+fn a_path_with_a_tilde_is_taken_literally_if_the_literal_directory_holds_data() {
     let base = tempfile::tempdir().unwrap();
     let literal = base.path().join("~/chain");
     fs::create_dir_all(&literal).unwrap();

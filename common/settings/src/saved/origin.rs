@@ -11,9 +11,9 @@ use super::{PLAN_FILE, SavedSettings};
 use crate::{
     catalogue::Role,
     file::SettingsFile,
-    marks::{Managed, Security},
+    marks::{ManagedNodeMark, SecurityMark},
     plan,
-    sources::{Source, Sources, Value, Values},
+    sources::{SettingSource, SettingSources, SettingValue, Values},
 };
 
 /// Where the Compose file mounts a service's settings volume.
@@ -29,7 +29,7 @@ pub struct SettingsOrigin {
     /// The launcher's file. A launcher of an earlier release writes none.
     plan_file: Option<PathBuf>,
     /// The registry's own sources.
-    sources: Arc<Sources>,
+    registry_sources: Arc<SettingSources>,
 }
 
 impl fmt::Debug for SettingsOrigin {
@@ -42,12 +42,12 @@ impl fmt::Debug for SettingsOrigin {
 
 impl SettingsOrigin {
     /// Returns the origin for the registry that runs with these sources. Touches no file.
-    pub fn of_registry(sources: &Sources, data_dir: &Path) -> Self {
+    pub fn of_registry(sources: &SettingSources, data_dir: &Path) -> Self {
         // AXOLOTL_HOME alone does not show that `axolotl up` started this registry, because a shell
         // may export it too. But `up` passes everything as variables, even an empty NODE_ENV.
         let home = sources.raw_variable("AXOLOTL_HOME").map(Path::new);
         let is_from_up = home.is_some_and(|home| home.join("registry") == data_dir)
-            && sources.config.is_none()
+            && sources.config_file.is_none()
             && ["NODE_ENV", "NODE_BINARY"]
                 .iter()
                 .all(|name| sources.raw_variable(name).is_some());
@@ -59,20 +59,20 @@ impl SettingsOrigin {
         };
         Self {
             plan_file: directory.map(|directory| directory.join(PLAN_FILE)),
-            sources: Arc::new(sources.clone()),
+            registry_sources: Arc::new(sources.clone()),
         }
     }
 
     /// Returns the origin for a stopped registry, if `axolotl up` ran it.
-    pub fn left_in(registry_data_dir: &Path) -> Option<Self> {
+    pub fn of_stopped_registry(registry_data_dir: &Path) -> Option<Self> {
         let file = registry_data_dir.join(PLAN_FILE);
         file.is_file().then(|| Self {
             plan_file: Some(file),
-            sources: Arc::default(),
+            registry_sources: Arc::default(),
         })
     }
 
-    /// Removes the plan file of an earlier `axolotl up`, which [`Self::left_in`] would find, if
+    /// Removes the plan file of an earlier `axolotl up`, which [`Self::of_stopped_registry`] would find, if
     /// this registry was started without a launcher. The caller must have locked the directory.
     pub fn remove_stale(&self, data_dir: &Path) {
         let file = data_dir.join(PLAN_FILE);
@@ -95,7 +95,7 @@ impl SettingsOrigin {
                     format!("{}: {error}; {remedy}", file.display()),
                 )
             })?,
-            None => without_launcher(&self.sources).located_here(),
+            None => without_launcher(&self.registry_sources).located_here(),
         };
         Ok(saved.with_files())
     }
@@ -107,51 +107,58 @@ fn read_plan(file: &Path) -> io::Result<SavedSettings> {
 }
 
 /// Returns what a registry's own sources say about its chain.
-fn without_launcher(sources: &Sources) -> SavedSettings {
+fn without_launcher(sources: &SettingSources) -> SavedSettings {
     let catalogue = &sources.catalogue;
     let runtime = sources.get(Role::Registry, "RUNTIME");
     let runtime = runtime.map_or("none".to_owned(), |value| value.text.trim().to_lowercase());
 
-    let mut registry = sources.of(Role::Registry);
+    let mut registry = sources.values_for(Role::Registry);
     if sources.is_in_compose || runtime == "kubernetes" {
         registry.retain(|name, _| !CONTAINER_NETWORK_SETTINGS.contains(&name.as_str()));
     }
     let port = registry.get("PORT").filter(|port| port.text != "0");
     let launcher = Values::from_iter(port.map(|port| ("REGISTRY_PORT".to_owned(), port.clone())));
 
-    let mut nodes = plan::given(sources, Role::Node);
+    let mut nodes = plan::values_given_to(sources, Role::Node);
     // Use the local node's systemd unit only if the registry starts no nodes. If the registry
     // starts the validators, the unit runs some other node, which may keep less history.
     if runtime == "none" {
         let mut own = systemd_unit_settings(sources, Role::Node).unwrap_or_default();
-        own.retain(|name, _| catalogue.mark(name) != Some(Managed::PerNode));
+        own.retain(|name, _| catalogue.mark(name) != Some(ManagedNodeMark::PerNode));
         nodes.extend(own);
     }
 
     // The gateway's settings are known if it has a local unit, or shares the settings file.
     let gateway_unit = systemd_unit_settings(sources, Role::Gateway);
-    let is_config_shared = sources.config.as_ref().is_some_and(|file| {
+    let is_config_shared = sources.config_file.as_ref().is_some_and(|file| {
         runtime == "kubernetes"
             || file
                 .entries
                 .iter()
-                .any(|entry| entry.table == Some(Role::Gateway))
+                .any(|entry| entry.role_table == Some(Role::Gateway))
     });
     let is_complete = gateway_unit.is_some() || is_config_shared;
 
     let mut gateway = gateway_unit.unwrap_or_else(|| {
-        plan::of_gateway(&sources_with_files(sources, None, sources.config.clone()))
+        plan::of_gateway(&sources_with_files(
+            sources,
+            None,
+            sources.config_file.clone(),
+        ))
     });
     if !is_complete {
         // Assume that the gateway was protected like the rest of the chain.
         let mut assumed = plan::of_gateway(sources);
-        assumed.retain(|name, _| catalogue.is::<Security>(name));
+        assumed.retain(|name, _| catalogue.has_mark::<SecurityMark>(name));
         if let Some(token) = nodes.get("RPC_TOKEN_FILE")
             && !plan::GATEWAY_CREDENTIALS
                 .iter()
                 .any(|name| assumed.contains_key(*name))
         {
-            let implied = Value::new(token.text.as_str(), Source::Implied("RPC_TOKEN_FILE"));
+            let implied = SettingValue::new(
+                token.text.as_str(),
+                SettingSource::Implied("RPC_TOKEN_FILE"),
+            );
             assumed
                 .entry("GATEWAY_TOKEN_FILE".to_owned())
                 .or_insert(implied);
@@ -173,7 +180,7 @@ fn without_launcher(sources: &Sources) -> SavedSettings {
 
 /// Returns the settings of a role's systemd unit on the registry's machine, if all its files can be
 /// read.
-fn systemd_unit_settings(registry: &Sources, role: Role) -> Option<Values> {
+fn systemd_unit_settings(registry: &SettingSources, role: Role) -> Option<Values> {
     let read = |file: &Path| {
         file.is_file()
             .then(|| SettingsFile::read(file).ok())
@@ -195,18 +202,18 @@ fn systemd_unit_settings(registry: &Sources, role: Role) -> Option<Values> {
 /// Returns the sources of a process that has these files, and none of the registry's flags and
 /// settings.
 fn sources_with_files(
-    registry: &Sources,
+    registry: &SettingSources,
     env_file: Option<SettingsFile>,
     config: Option<SettingsFile>,
-) -> Sources {
+) -> SettingSources {
     // Keep the variables that are not settings, since paths may refer to them.
     let mut sources = registry.clone();
     for role in Role::SERVICES {
-        for (name, _) in registry.catalogue.of(role) {
+        for (name, _) in registry.catalogue.settings_of(role) {
             sources.unset(name);
         }
     }
     sources.env_file = env_file;
-    sources.config = config;
+    sources.config_file = config;
     sources
 }

@@ -3,7 +3,7 @@ use std::{fs, path::PathBuf};
 use clap::{Arg, Command, value_parser};
 
 use super::*;
-use crate::{Launcher, Plan, SettingsFile, Sources, plan};
+use crate::{Launcher, SettingSources, SettingsFile, SettingsPlan, plan};
 
 fn command(names: &'static str) -> Command {
     Command::new("role").args(names.split(' ').map(|name| {
@@ -11,15 +11,15 @@ fn command(names: &'static str) -> Command {
         match name.ends_with("_FILE") {
             true => argument
                 .value_parser(value_parser!(PathBuf))
-                .add(Input::File)
-                .add(Security),
+                .add(InputFileMark::File)
+                .add(SecurityMark),
             false => argument,
         }
     }))
 }
 
-fn sources(variables: &[(&str, &str)]) -> Sources {
-    let catalogue = Catalogue::new(&[
+fn sources(variables: &[(&str, &str)]) -> SettingSources {
+    let catalogue = SettingsCatalogue::new(&[
         (
             Role::Registry,
             &command("AUTHORITY_KEY_FILE BACKUP_URL BIND_ADDR NODE_ENV RUNTIME"),
@@ -30,7 +30,7 @@ fn sources(variables: &[(&str, &str)]) -> Sources {
         ),
         (Role::Node, &command("HISTORY_BLOCKS RPC_TOKEN_FILE")),
     ]);
-    Sources::new(
+    SettingSources::new(
         catalogue,
         variables
             .iter()
@@ -38,12 +38,13 @@ fn sources(variables: &[(&str, &str)]) -> Sources {
     )
 }
 
-fn with_config(mut sources: Sources, text: &str) -> Sources {
-    sources.config = Some(SettingsFile::parse("/chain/a.toml".into(), text.to_owned()).unwrap());
+fn with_config(mut sources: SettingSources, text: &str) -> SettingSources {
+    sources.config_file =
+        Some(SettingsFile::parse("/chain/a.toml".into(), text.to_owned()).unwrap());
     sources
 }
 
-fn read(sources: &Sources, data_dir: &Path) -> SavedSettings {
+fn read(sources: &SettingSources, data_dir: &Path) -> SavedSettings {
     SettingsOrigin::of_registry(sources, data_dir)
         .read()
         .unwrap()
@@ -54,14 +55,14 @@ fn gateway_token(saved: &SavedSettings) -> Option<Vec<u8>> {
 }
 
 #[test]
-fn only_a_registry_that_up_started_uses_its_plan() {
+fn a_registry_saves_the_settings_left_by_axolotl_up_only_if_that_command_started_it() {
     let home = tempfile::tempdir().unwrap();
     let data = home.path().join("registry");
     let given = sources(&[
         ("GATEWAY_TOKEN_FILE", "token"),
         ("AUTHORITY_KEY_FILE", "key"),
     ]);
-    let handed = SavedSettings::new(&given.catalogue, |role| plan::given(&given, role));
+    let handed = SavedSettings::new(&given.catalogue, |role| plan::values_given_to(&given, role));
     fs::create_dir(&data).unwrap();
     fs::write(data.join(PLAN_FILE), handed.to_json()).unwrap();
     fs::write(data.join("key"), "key").unwrap();
@@ -80,14 +81,17 @@ fn only_a_registry_that_up_started_uses_its_plan() {
         assert_eq!(saved.files.len(), 1);
         assert!(!format!("{saved:?}").contains(&hex::encode(token)));
         assert_eq!(
-            SettingsOrigin::left_in(&data).unwrap().read().unwrap(),
+            SettingsOrigin::of_stopped_registry(&data)
+                .unwrap()
+                .read()
+                .unwrap(),
             saved
         );
     }
     let by_hand = SettingsOrigin::of_registry(&sources(&variables[..1]), &data);
     assert_eq!(by_hand.read().unwrap(), SavedSettings::default());
     by_hand.remove_stale(&data);
-    assert!(SettingsOrigin::left_in(&data).is_none());
+    assert!(SettingsOrigin::of_stopped_registry(&data).is_none());
 }
 
 #[test]
@@ -128,7 +132,7 @@ fn a_gateway_with_unknown_settings_is_saved_as_token_protected() {
 }
 
 #[test]
-fn the_charts_file_is_saved_without_the_pods_listeners() {
+fn the_helm_charts_config_file_is_saved_without_the_pods_bind_address() {
     let given = sources(&[("RUNTIME", "kubernetes"), ("BIND_ADDR", "0.0.0.0")]);
     let saved = read(
         &with_config(given, "gateway_token_file = 'token'"),
@@ -142,7 +146,7 @@ fn the_charts_file_is_saved_without_the_pods_listeners() {
 }
 
 #[test]
-fn the_other_units_of_systemd_are_saved() {
+fn under_systemd_the_env_files_of_the_node_and_gateway_units_are_saved_too() {
     let directory = tempfile::tempdir().unwrap();
     let file = |name: &str| directory.path().join(name);
     fs::write(file("gateway.env"), "GATEWAY_TOKEN_FILE=token").unwrap();
@@ -156,7 +160,7 @@ fn the_other_units_of_systemd_are_saved() {
 }
 
 #[test]
-fn a_backup_directory_is_a_path_and_a_url_is_not() {
+fn backup_url_is_expanded_to_an_absolute_path_if_it_is_a_directory_but_not_if_it_is_a_url() {
     for (text, as_variable, in_file) in [
         ("copies", "/caller/copies", "/chain/copies"),
         ("~/copies", "/u/copies", "/u/copies"),
@@ -168,7 +172,7 @@ fn a_backup_directory_is_a_path_and_a_url_is_not() {
             &format!("backup_url = '{text}'"),
         );
         for (given, expected) in [(variable, as_variable), (file, in_file)] {
-            let mut plan = Plan::new(&given, Launcher::Processes);
+            let mut plan = SettingsPlan::new(&given, Launcher::Processes);
             plan.anchor_directories(Path::new("/caller"));
             assert_eq!(plan.text(Role::Registry, "BACKUP_URL"), Some(expected));
         }

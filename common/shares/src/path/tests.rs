@@ -7,7 +7,7 @@ fn path_of(lines: &[&str]) -> ClientPath {
 }
 
 #[test]
-fn a_request_is_passed_on_with_its_readable_hops_and_the_connection_last() {
+fn the_forwarding_header_keeps_the_nearest_valid_hops_and_appends_the_peer_address() {
     for (lines, passed_on) in [
         (&[][..], "10.0.0.1"),
         (&["10.0.0.2"], "10.0.0.2, 10.0.0.1"),
@@ -24,7 +24,7 @@ fn a_request_is_passed_on_with_its_readable_hops_and_the_connection_last() {
 }
 
 #[test]
-fn a_long_header_loses_its_farthest_hops() {
+fn an_overlong_forwarding_header_loses_its_farthest_hops() {
     let entries: Vec<String> = (0..200).map(|last| format!("10.0.1.{last}")).collect();
     let path = path_of(&[&entries.join(",")]);
 
@@ -34,7 +34,7 @@ fn a_long_header_loses_its_farthest_hops() {
 }
 
 #[test]
-fn the_mark_of_unnamed_clients_survives_a_hop_and_is_no_address_to_earlier_releases() {
+fn the_unknown_client_marker_survives_forwarding_and_does_not_parse_as_an_ip_address() {
     let mark = ClientPath::default().unnamed_clients().to_header();
 
     assert!(mark.parse::<IpAddr>().is_err());
@@ -43,7 +43,7 @@ fn the_mark_of_unnamed_clients_survives_a_hop_and_is_no_address_to_earlier_relea
 }
 
 #[test]
-fn a_logged_path_shows_only_the_connection() {
+fn debug_output_shows_the_peer_address_but_no_forwarded_addresses() {
     let logged = format!("{:?}", path_of(&["192.0.2.7"]));
 
     assert!(logged.contains("10.0.0.1") && !logged.contains("192.0.2.7"));

@@ -10,7 +10,7 @@ fn path(hops: &[u32]) -> ClientPath {
 }
 
 /// Lets a client take all that it may, one at a time, and returns how much that is.
-fn flood(tally: &mut Tally, hops: &[u32]) -> usize {
+fn flood(tally: &mut ClientUsageTally, hops: &[u32]) -> usize {
     let client = path(hops);
     let mut taken = 0;
     while tally.room_for(client, client.prefix(1), SHARE) > 0 {
@@ -21,8 +21,8 @@ fn flood(tally: &mut Tally, hops: &[u32]) -> usize {
 }
 
 #[test]
-fn a_flood_leaves_half_to_its_neighbours_at_each_hop() {
-    let mut tally = Tally::default();
+fn a_flooding_client_leaves_half_of_each_proxys_quota_to_the_proxys_other_clients() {
+    let mut tally = ClientUsageTally::default();
 
     assert_eq!(flood(&mut tally, &[1, 2, 3]), 100);
     assert_eq!(flood(&mut tally, &[1, 2, 4]), 50);
@@ -32,24 +32,24 @@ fn a_flood_leaves_half_to_its_neighbours_at_each_hop() {
 }
 
 #[test]
-fn invented_addresses_take_no_more_than_their_sender_alone() {
+fn forging_forwarded_addresses_does_not_raise_a_senders_quota() {
     for sender in [&[1][..], &[1, 2]] {
-        let alone = flood(&mut Tally::default(), sender);
+        let alone = flood(&mut ClientUsageTally::default(), sender);
 
-        let mut tally = Tally::default();
+        let mut tally = ClientUsageTally::default();
         for invented in 1..10_000 {
             flood(&mut tally, &[sender, &[invented]].concat());
         }
 
         assert_eq!(tally.held_through(path(sender)), alone);
-        assert!(tally.held.len() <= SHARE);
+        assert!(tally.usage_by_path.len() <= SHARE);
     }
 }
 
 #[test]
-fn nothing_remains_of_clients_that_hold_nothing() {
+fn the_tally_keeps_no_entry_for_clients_that_have_released_everything() {
     let clients = [path(&[]), path(&[1]), path(&[1, 2]), path(&[1, 2, 3])];
-    let mut tally = Tally::default();
+    let mut tally = ClientUsageTally::default();
 
     for client in clients {
         tally.add(client, 2);
@@ -60,6 +60,6 @@ fn nothing_remains_of_clients_that_hold_nothing() {
     for client in clients {
         tally.remove(client, 2);
     }
-    assert!(tally.held.is_empty());
+    assert!(tally.usage_by_path.is_empty());
     assert_eq!(tally.connection_addresses(), 0);
 }

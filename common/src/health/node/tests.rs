@@ -129,13 +129,13 @@ fn assert_codes(failure: impl Fn(&mut NodeObservations), of_validator: &str, of_
 }
 
 #[test]
-fn a_healthy_site_and_proposals_for_other_members_raise_nothing() {
+fn a_healthy_deployment_and_proposals_awaiting_other_owners_raise_no_alert() {
     assert_codes(|_| {}, "", "");
     assert_codes(|node| propose(node, 2), "", "");
 }
 
 #[test]
-fn silent_members_are_named_when_one_more_loss_would_leave_the_owners_unable_to_decide() {
+fn non_voting_validators_are_reported_if_one_more_loss_would_block_governance_decisions() {
     for (owner_count, silent_count, expected) in
         [(4, 1, "member_silent"), (7, 1, ""), (7, 2, "member_silent")]
     {
@@ -150,7 +150,7 @@ fn silent_members_are_named_when_one_more_loss_would_leave_the_owners_unable_to_
 }
 
 #[test]
-fn a_halt_is_told_from_a_node_that_is_cut_off() {
+fn a_halted_chain_is_distinguished_from_a_node_that_is_cut_off() {
     assert_codes(stall, "chain_halted", "chain_halted");
 
     let halted = "chain_halted (validators_missing)";
@@ -177,7 +177,7 @@ fn a_halt_is_told_from_a_node_that_is_cut_off() {
 }
 
 #[test]
-fn an_isolated_site_blames_neither_the_chain_nor_the_registry() {
+fn an_isolated_node_reports_its_own_lost_connections_and_no_chain_halt() {
     let isolated = |node: &mut NodeObservations| {
         reach_only(node, 1);
         lose_registry(node);
@@ -190,7 +190,7 @@ fn an_isolated_site_blames_neither_the_chain_nor_the_registry() {
 }
 
 #[test]
-fn lost_votes_are_noticed_with_or_without_the_registry() {
+fn a_validators_missing_votes_are_reported_with_or_without_the_registry() {
     let registry_misses_votes =
         |node: &mut NodeObservations| registry(node).nodes[0].voting = false;
     assert_codes(registry_misses_votes, "seat_not_voting", "validator_silent");
@@ -212,7 +212,7 @@ fn lost_votes_are_noticed_with_or_without_the_registry() {
 }
 
 #[test]
-fn the_check_fails_unless_a_spare_could_take_over() {
+fn the_health_check_fails_unless_a_standby_node_could_replace_the_validator() {
     assert_codes(
         |node| registry(node).spare_count = 0,
         "no_spare",
@@ -243,13 +243,13 @@ fn the_check_fails_unless_a_spare_could_take_over() {
 }
 
 #[test]
-fn a_spare_reports_the_full_disk_of_its_validator() {
+fn a_standby_node_reports_a_full_disk_on_the_validator_that_it_would_replace() {
     let fill = |node: &mut NodeObservations| registry(node).nodes[0].is_disk_full = true;
     assert_eq!(codes(spare(), fill), "node_disk_full");
 }
 
 #[test]
-fn upkeep_is_due_before_it_does_harm() {
+fn low_disk_space_an_expiring_certificate_and_a_pending_approval_are_reported() {
     let leave = |free_bytes| {
         move |node: &mut NodeObservations| {
             node.disk = Some(DiskSpace {
@@ -273,7 +273,7 @@ fn upkeep_is_due_before_it_does_harm() {
 }
 
 #[test]
-fn a_follower_without_blocks_is_stale_and_does_not_judge_the_chain() {
+fn a_follower_that_gets_no_blocks_reports_itself_as_stale_and_not_the_chain_as_halted() {
     let stale = |node: &mut NodeObservations| {
         stall(node);
         node.view.is_follower = true;

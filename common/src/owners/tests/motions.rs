@@ -51,7 +51,7 @@ fn verdict(old: &EpochRecord, signed: &SignedRecord) -> Result<(), PlannedRecord
 }
 
 #[test]
-fn approvals_hold_after_a_swap_but_not_after_a_withdrawal() {
+fn approvals_of_a_governance_change_survive_a_validator_replacement_but_not_a_withdrawal() {
     let old = with_motions();
     let motion = motion_of(&old);
     let reviewed = rekeyed(&old, &motion, 5);
@@ -68,7 +68,7 @@ fn approvals_hold_after_a_swap_but_not_after_a_withdrawal() {
 }
 
 #[test]
-fn approvals_of_a_motion_hold_for_no_other_change() {
+fn approvals_of_one_governance_change_are_invalid_for_any_other_change() {
     let old = with_motions();
     let motion = motion_of(&old);
     let reviewed = rekeyed(&old, &motion, 5);
@@ -100,7 +100,7 @@ fn approvals_of_a_motion_hold_for_no_other_change() {
 }
 
 #[test]
-fn a_chain_with_motions_takes_no_approval_of_a_bare_record() {
+fn once_governance_motions_are_enabled_approving_an_epoch_record_without_a_motion_is_refused() {
     let old = with_motions();
     let mut record = rekeyed(&old, &motion_of(&old), 5);
     record.link_to_governance_of(&set(&old));
@@ -111,7 +111,7 @@ fn a_chain_with_motions_takes_no_approval_of_a_bare_record() {
 }
 
 #[test]
-fn a_motion_expires_after_thirty_days() {
+fn a_proposed_governance_change_expires_after_thirty_days() {
     let old = with_motions();
     let record = rekeyed(&old, &motion_of(&old), 5);
     let end = NOW + 30 * 24 * 3_600;
@@ -123,7 +123,7 @@ fn a_motion_expires_after_thirty_days() {
 }
 
 #[test]
-fn a_verifier_that_skips_epochs_follows_motions_and_refuses_their_replay() {
+fn a_verifier_that_skips_epochs_accepts_approved_owner_changes_but_not_a_replayed_change() {
     let old = with_motions();
     let first_motion = motion_of(&old);
     let first = rekeyed(&swapped(&old, 7), &first_motion, 5);

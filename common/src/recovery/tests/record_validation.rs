@@ -336,7 +336,7 @@ fn place_with_offline_keys(head: Height, signed: &SignedRecord) -> Option<&'stat
 }
 
 #[test]
-fn a_restart_is_accepted_only_at_the_head_and_with_new_validators() {
+fn a_chain_restart_record_is_accepted_only_at_the_head_and_with_all_new_validators() {
     let place = |head, signed: &SignedRecord| {
         with(head, |view| {
             code(validate_record(view, signed, None, &Ledger))

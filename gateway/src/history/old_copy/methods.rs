@@ -5,11 +5,13 @@ use axolotl_jsonrpc::{
     answers::AnswerBuffer,
     deadline::CallDeadline,
     error::RpcError,
-    log_query::{Blocks, LogQuery},
-    params::{BlockParam, Count, HashParam, Params},
+    log_query::{LogQuery, LogQueryBlocks},
+    params::{BlockParam, FeeHistoryBlockCount, HashParam, Params},
     reasons::STATE_NOT_HELD,
 };
-use axolotl_old_chain::{Body, ChainCopy, CopiedBlock, CopyError, LogFilter, raw_transaction};
+use axolotl_old_chain::{
+    Body, ChainCopy, ChainCopyError, ChunkLogFilter, CopiedBlock, raw_transaction,
+};
 use serde::Serialize;
 use serde_json::{
     Map, Value,
@@ -18,18 +20,18 @@ use serde_json::{
 
 /// Why a call has no result.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Failure {
+pub(super) enum CopyCallError {
     /// The call is invalid, or a copy cannot answer it.
     #[error(transparent)]
     Call(#[from] RpcError),
     /// The copy cannot be read.
     #[error(transparent)]
-    Copy(#[from] CopyError),
+    Copy(#[from] ChainCopyError),
 }
 
 /// A block as `eth_getBlockByNumber` shows it.
 #[derive(Serialize)]
-struct ShownBlock<'a, T> {
+struct OldBlockJson<'a, T> {
     #[serde(flatten)]
     header: &'a Map<String, Value>,
     transactions: &'a [T],
@@ -42,10 +44,10 @@ pub(super) fn answer(
     params: &Value,
     deadline: &CallDeadline,
     out: &mut AnswerBuffer,
-) -> Result<(), Failure> {
+) -> Result<(), CopyCallError> {
     let params = to_raw_value(params).map_err(RpcError::internal)?;
     let params = Params::parse(Some(&params))?;
-    let call = Lookup { copy, params };
+    let call = ChainCopyLookup { copy, params };
 
     let written = match method {
         "eth_chainId" => out.push_json(&U64::from(copy.chain_id())),
@@ -109,13 +111,13 @@ fn write_block(
 
     if has_whole_transactions {
         let transactions = &body.transactions;
-        out.push_json(&ShownBlock {
+        out.push_json(&OldBlockJson {
             header,
             transactions,
         })
     } else {
         let transactions = &body.transaction_hashes();
-        out.push_json(&ShownBlock {
+        out.push_json(&OldBlockJson {
             header,
             transactions,
         })
@@ -136,14 +138,14 @@ fn write_raw(transaction: Option<&RawValue>, out: &mut AnswerBuffer) -> Result<(
 }
 
 /// Finds what the parameters of a call name.
-struct Lookup<'a> {
+struct ChainCopyLookup<'a> {
     copy: &'a ChainCopy,
     params: Params<'a>,
 }
 
-impl Lookup<'_> {
+impl ChainCopyLookup<'_> {
     /// Returns the block that the first parameter names.
-    fn block(&self) -> Result<Option<CopiedBlock>, Failure> {
+    fn block(&self) -> Result<Option<CopiedBlock>, CopyCallError> {
         Ok(match self.block_param()? {
             BlockParam::Number(height) => Some(self.copy.block(height)?),
             BlockParam::Hash(hash) => self.copy.find_block(&hash)?.map(|(_, block)| block),
@@ -152,7 +154,7 @@ impl Lookup<'_> {
     }
 
     /// As [`Self::block`], where the header is not needed.
-    fn body(&self) -> Result<Option<Body>, Failure> {
+    fn body(&self) -> Result<Option<Body>, CopyCallError> {
         match self.block_param()? {
             BlockParam::Number(height) => Ok(Some(self.copy.body(height)?)),
             _ => Ok(self.block()?.map(|block| block.body)),
@@ -166,8 +168,8 @@ impl Lookup<'_> {
         self.params.required(0).or_else(as_number)
     }
 
-    fn transaction_at_index(&self) -> Result<Option<Box<RawValue>>, Failure> {
-        let Count(index) = self.params.required(1)?;
+    fn transaction_at_index(&self) -> Result<Option<Box<RawValue>>, CopyCallError> {
+        let FeeHistoryBlockCount(index) = self.params.required(1)?;
         let index = usize::try_from(index).unwrap_or(usize::MAX);
         let body = self.body()?;
         Ok(body.and_then(|body| body.transactions.into_iter().nth(index)))
@@ -177,25 +179,29 @@ impl Lookup<'_> {
     fn by_hash(
         &self,
         list: fn(Body) -> Vec<Box<RawValue>>,
-    ) -> Result<Option<Box<RawValue>>, Failure> {
+    ) -> Result<Option<Box<RawValue>>, CopyCallError> {
         let HashParam(hash) = self.params.required(0)?;
         let found = self.copy.find_transaction(&hash)?;
         Ok(found.and_then(|(body, index)| list(body).into_iter().nth(index)))
     }
 
-    fn write_logs(&self, deadline: &CallDeadline, out: &mut AnswerBuffer) -> Result<(), Failure> {
+    fn write_logs(
+        &self,
+        deadline: &CallDeadline,
+        out: &mut AnswerBuffer,
+    ) -> Result<(), CopyCallError> {
         let query = LogQuery::read(&self.params)?;
         let heights = match query.blocks() {
-            Blocks::Range(BlockParam::Number(from), BlockParam::Number(to)) => from..=to,
-            Blocks::One(hash) => match self.copy.find_block(&hash)? {
+            LogQueryBlocks::Range(BlockParam::Number(from), BlockParam::Number(to)) => from..=to,
+            LogQueryBlocks::One(hash) => match self.copy.find_block(&hash)? {
                 Some((height, _)) => height..=height,
                 None => return Ok(out.push(b"null")?),
             },
-            Blocks::Range(..) => return Ok(out.push(b"null")?),
+            LogQueryBlocks::Range(..) => return Ok(out.push(b"null")?),
         };
 
         let may_match =
-            |filter: LogFilter<'_>| query.may_match_keys(|key: &B256| filter.may_contain(key));
+            |filter: ChunkLogFilter<'_>| query.may_match_keys(|key: &B256| filter.may_contain(key));
         let mut separator: &[u8] = b"";
         out.push(b"[")?;
         self.copy.search_logs(heights, may_match, |json| {
@@ -206,7 +212,7 @@ impl Lookup<'_> {
                 out.push(json.get().as_bytes())?;
                 separator = b",";
             }
-            Ok::<(), Failure>(())
+            Ok::<(), CopyCallError>(())
         })?;
         Ok(out.push(b"]")?)
     }

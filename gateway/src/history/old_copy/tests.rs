@@ -1,5 +1,5 @@
-use axolotl_old_chain::{CopyWriter, ProvenBlock};
-use axolotl_service::http_server::{ConnectionLimits, Connections};
+use axolotl_old_chain::{ChainCopyWriter, ProvenBlock};
+use axolotl_service::http_server::{ConnectionLimits, ConnectionTable};
 use serde_json::json;
 
 use super::*;
@@ -27,7 +27,7 @@ fn write_copy(directory: &Path, calls: &[(String, Value, Value)]) {
             .filter(move |call| call.0 == method)
             .map(|call| &call.2)
     };
-    let mut writer = CopyWriter::open(directory, 4242).unwrap();
+    let mut writer = ChainCopyWriter::open(directory, 4242).unwrap();
     for block in results("eth_getBlockByNumber") {
         let receipts = results("eth_getTransactionReceipt")
             .filter(|receipt| receipt["blockHash"] == block["hash"]);
@@ -41,18 +41,18 @@ fn write_copy(directory: &Path, calls: &[(String, Value, Value)]) {
 }
 
 #[tokio::test]
-async fn the_recorded_chains_give_their_recorded_answers() {
-    let limits = Limits::new(
+async fn a_copy_of_a_qbft_or_ibft_chain_answers_rpc_calls_as_its_original_node_did() {
+    let limits = HistoryAnswerLimits::new(
         1 << 20,
         usize::MAX,
-        Connections::new(ConnectionLimits::total(1)),
+        ConnectionTable::new(ConnectionLimits::total(1)),
     );
     for engine in ["qbft", "ibft"] {
         let directory = tempfile::tempdir().unwrap();
         let calls = recorded(engine);
         write_copy(directory.path(), &calls);
 
-        let copy = OldCopy::new(directory.path().to_owned());
+        let copy = OldChainCopy::new(directory.path().to_owned());
         let ask = async |method: &str, params: &Value| {
             let result = copy.call(method, params, &limits).await.unwrap().unwrap();
             result.decode::<Value>().unwrap()

@@ -5,20 +5,27 @@ use super::*;
 const ORIGIN: Origin = Origin::at(Height(0x10));
 const HASH: B256 = B256::repeat_byte(7);
 
-fn plan(method: &str, params: &Value) -> Option<Plan> {
-    let call = Call::new("1", method, params);
-    assert_eq!(Plan::of(&call, Origin::ZERO), None, "{method} {params}");
-    Plan::of(&call, ORIGIN)
+fn plan(method: &str, params: &Value) -> Option<HistoryPlan> {
+    let call = ClientCall::new("1", method, params);
+    assert_eq!(
+        HistoryPlan::of(&call, Origin::ZERO),
+        None,
+        "{method} {params}"
+    );
+    HistoryPlan::of(&call, ORIGIN)
 }
 
 #[test]
 fn every_form_of_a_block_is_routed_by_its_height() {
-    let by_hash = Some(Plan::Hash(Key::Block(HASH)));
+    let by_hash = Some(HistoryPlan::Hash(LookupHash::Block(HASH)));
     for (block, expected) in [
-        (json!("earliest"), Some(Plan::Block(0))),
-        (json!("0xf"), Some(Plan::Block(15))),
-        (json!(15), Some(Plan::Block(15))),
-        (json!({ "blockNumber": "0xf" }), Some(Plan::Block(15))),
+        (json!("earliest"), Some(HistoryPlan::Block(0))),
+        (json!("0xf"), Some(HistoryPlan::Block(15))),
+        (json!(15), Some(HistoryPlan::Block(15))),
+        (
+            json!({ "blockNumber": "0xf" }),
+            Some(HistoryPlan::Block(15)),
+        ),
         (json!(HASH), by_hash),
         (json!({ "blockHash": HASH }), by_hash),
         (json!("0x10"), None),
@@ -41,10 +48,13 @@ fn every_form_of_a_block_is_routed_by_its_height() {
 }
 
 #[test]
-fn a_range_is_split_at_the_origin() {
+fn a_block_range_is_split_between_the_old_chain_and_the_chain_that_continues_it() {
     let range = |old, to: Option<BlockParam>| {
         let new = to.map(|to| (16, to));
-        Some(Plan::Range(SplitRange { old, new }))
+        Some(HistoryPlan::Range(SplitRange {
+            old_chain_blocks: old,
+            this_chain_blocks: new,
+        }))
     };
     for (from, to, expected) in [
         (Some("0x2"), Some("0xf"), range((2, 15), None)),
@@ -70,11 +80,11 @@ fn a_range_is_split_at_the_origin() {
 }
 
 #[test]
-fn only_listed_reads_are_forwarded() {
+fn only_allowlisted_read_methods_are_forwarded_to_the_old_chain() {
     for (method, expected) in [
         (
             "debug_traceTransaction",
-            Some(Plan::Hash(Key::Transaction(HASH))),
+            Some(HistoryPlan::Hash(LookupHash::Transaction(HASH))),
         ),
         ("eth_sendRawTransaction", None),
         ("eth_sendRawTransactionSync", None),
@@ -89,12 +99,12 @@ fn only_listed_reads_are_forwarded() {
 }
 
 #[test]
-fn members_that_were_not_read_are_not_forwarded() {
+fn unparsed_fields_of_a_parameter_are_not_forwarded_to_the_old_chain() {
     for (method, other) in [
         ("eth_getBlockReceipts", "BlockNumber"),
         ("eth_getLogs", "BLOCKHASH"),
     ] {
-        let call = Call::new(
+        let call = ClientCall::new(
             "1",
             method,
             &json!([{ "blockHash": HASH, other: "latest" }]),

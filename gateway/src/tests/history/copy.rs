@@ -3,7 +3,7 @@
 use std::{fs, path::PathBuf};
 
 use axolotl_old_chain::{
-    CopyWriter,
+    ChainCopyWriter,
     sample::{SampleBlock, SampleChain, recipient},
 };
 use tempfile::TempDir;
@@ -63,7 +63,7 @@ impl Moved {
 }
 
 fn append(directory: &TempDir, blocks: &[SampleBlock]) {
-    let mut writer = CopyWriter::open(directory.path(), 5).unwrap();
+    let mut writer = ChainCopyWriter::open(directory.path(), 5).unwrap();
     for block in blocks {
         writer.append(block.proven()).unwrap();
     }
@@ -71,7 +71,7 @@ fn append(directory: &TempDir, blocks: &[SampleBlock]) {
 }
 
 #[tokio::test]
-async fn a_copy_serves_blocks_receipts_and_logs_but_no_state() {
+async fn a_file_copy_of_the_old_chain_serves_blocks_receipts_and_logs_but_no_state() {
     let moved = Moved::start(10).await;
     let ask = |method, params| outcome(&moved.client, method, params);
     let block = &moved.blocks[3];
@@ -114,7 +114,7 @@ async fn a_copy_serves_blocks_receipts_and_logs_but_no_state() {
 }
 
 #[tokio::test]
-async fn damage_is_an_error_and_a_warning_until_the_file_is_restored() {
+async fn a_damaged_index_in_the_old_chains_copy_causes_errors_and_a_warning_until_restored() {
     let moved = Moved::start(10).await;
     let path = moved.file("index");
     let intact = fs::read(&path).unwrap();
@@ -137,7 +137,7 @@ async fn damage_is_an_error_and_a_warning_until_the_file_is_restored() {
 }
 
 #[tokio::test]
-async fn the_copy_of_a_rehearsal_is_served_only_once_it_is_complete() {
+async fn a_partial_copy_of_the_old_chain_is_not_served_until_it_is_completed() {
     let moved = Moved::start(5).await;
     assert_eq!(moved.receipt().await, "history_unavailable");
     until_warned(&moved.client, "history_unreachable").await;
@@ -148,7 +148,7 @@ async fn the_copy_of_a_rehearsal_is_served_only_once_it_is_complete() {
 }
 
 #[test]
-fn a_directory_is_named_by_an_absolute_path() {
+fn a_history_directory_must_be_given_as_an_absolute_path_or_file_url() {
     for (text, expected) in [
         ("/srv/old chain", Some("/srv/old chain")),
         ("file:///srv/old%20chain", Some("/srv/old chain")),

@@ -12,7 +12,7 @@ use alloy_consensus::Header;
 use alloy_primitives::{Address, B256, hex, keccak256};
 use axolotl_ledger::{
     Account, FlatState,
-    state::{AccountsRoot, StorageRoot},
+    state::{StateRootBuilder, StorageRootBuilder},
 };
 use axolotl_storage::preimages::SortedPreimages;
 
@@ -46,7 +46,7 @@ pub(super) fn write(
 
     // `preimages` lists the address of every account that ever existed, so skip the accounts that
     // have since been deleted from the state.
-    let mut state_root = AccountsRoot::default();
+    let mut state_root = StateRootBuilder::default();
     while let Some((key, address)) = writer.preimages.next_account()? {
         if let Some(account) = state.account(&key)? {
             let written_account = writer.write_account(key, address, account)?;
@@ -101,7 +101,7 @@ impl<W: Write> DumpLineWriter<'_, W> {
 
     /// Writes an account's field `storage`, unless it is empty. Returns the storage root.
     fn write_storage(&mut self, account_key: &B256) -> Result<B256, DumpError> {
-        let mut storage_root = StorageRoot::default();
+        let mut storage_root = StorageRootBuilder::default();
         let mut has_opened_field = false;
 
         while let Some((key, slot)) = self.preimages.next_slot(account_key)? {

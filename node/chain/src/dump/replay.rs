@@ -7,11 +7,11 @@
 use std::path::Path;
 
 use axolotl_common::Height;
-use axolotl_ledger::{Block, ExecutionError, Overlay, execution::reexecute_block};
+use axolotl_ledger::{Block, ExecutionError, StateOverlay, execution::reexecute_block};
 use axolotl_storage::{
     genesis_file::load_with_preimages,
-    preimages::Preimages,
-    state_store::{Pending, StateHistory, StateStore},
+    preimages::PreimageCollector,
+    state_store::{PendingChanges, StateHistoryRetention, StateStore},
 };
 
 use super::{DumpError, DumpProgress};
@@ -28,11 +28,11 @@ pub(super) fn collect_preimages(
     genesis_path: &Path,
     scratch_dir: &Path,
     report: &mut dyn FnMut(DumpProgress),
-) -> Result<Preimages, DumpError> {
+) -> Result<PreimageCollector, DumpError> {
     let store = StateStore::open(
         &scratch_dir.join(STATE_FILE),
         chain.options.store_cache_bytes,
-        StateHistory::Blocks(0),
+        StateHistoryRetention::Blocks(0),
     )?;
     let (genesis_root, mut preimages) =
         load_with_preimages(genesis_path, scratch_dir, &store).map_err(StorageError::fatal)?;
@@ -41,13 +41,13 @@ pub(super) fn collect_preimages(
         return Err(DumpError::OtherGenesis { path });
     }
 
-    let mut store_view = store.base()?.1;
-    let mut pending = Pending::default();
+    let mut store_view = store.checkpoint_view()?.1;
+    let mut pending = PendingChanges::default();
     let origin = chain.spec.origin();
     let total_blocks = origin.blocks_up_to(Height(head_height));
     for replayed_blocks in 1..=total_blocks {
         let height = Height(origin.height().0 + replayed_blocks);
-        let state = Overlay::new(&store_view, &pending.diff);
+        let state = StateOverlay::new(&store_view, &pending.diff);
         let executed = match reexecute_block(&chain.spec, &read_block(chain, height)?, &state) {
             Ok(executed) => executed,
             Err(ExecutionError::State(error)) => return Err(DumpError::State(error)),
@@ -57,18 +57,18 @@ pub(super) fn collect_preimages(
             }
         };
 
-        for (address, slot) in executed.created {
+        for (address, slot) in executed.created_keys {
             preimages.add(&address, slot)?;
         }
         pending.add(executed.diff);
 
-        if pending.bytes >= BATCH_BYTES {
+        if pending.memory_bytes >= BATCH_BYTES {
             // Close the read view before writing: the store cannot reuse disk pages that an open
             // view refers to, so its file would grow.
             drop(store_view);
             store.add_copied(&[pending.diff], &[])?;
-            store_view = store.base()?.1;
-            pending = Pending::default();
+            store_view = store.checkpoint_view()?.1;
+            pending = PendingChanges::default();
         }
         report(DumpProgress::Replaying(ReplayProgress {
             replayed_blocks,

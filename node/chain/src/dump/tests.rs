@@ -216,7 +216,7 @@ fn a_chain_restarted_from_a_snapshot_can_be_dumped_only_if_the_snapshot_included
     let lock = lock_on(&old, Hash(locked.hash.0), None);
     let record = sign(&old, two_survive(&old, 5, Some(lock)), &[1, 2, 5]);
     old.recovery()
-        .activate(&record, Some(&locked.bytes[..]))
+        .activate(&record, Some(&locked.encoded_block[..]))
         .unwrap();
     grow_by(&old, 6, &[1, 2, 5]);
     old.close().unwrap();

@@ -11,7 +11,7 @@ use axolotl_ledger::{
     state::{prove_account, prove_slot, stored_root},
     update_root,
 };
-use axolotl_storage::{schema::Checkpoint, state_store::StateHistory};
+use axolotl_storage::{schema::Checkpoint, state_store::StateHistoryRetention};
 use proptest::prelude::*;
 
 use super::*;
@@ -29,9 +29,9 @@ struct States {
     expected: Vec<(MemoryState, B256)>,
 }
 
-fn open(dir: &Path, keep: StateHistory) -> Arc<LayeredState> {
+fn open(dir: &Path, keep: StateHistoryRetention) -> Arc<LayeredState> {
     let store = StateStore::open(&dir.join("state"), 1 << 20, keep).unwrap();
-    let (_, base) = store.base().unwrap();
+    let (_, base) = store.checkpoint_view().unwrap();
     Arc::new(LayeredState::new(store, base, 1 << 20))
 }
 
@@ -80,10 +80,10 @@ impl States {
             return;
         };
         let checkpoint = Checkpoint {
-            genesis: B256::ZERO,
-            hash: header(self.tip()).hash_slow(),
+            genesis_hash: B256::ZERO,
+            block_hash: header(self.tip()).hash_slow(),
             header: header(self.tip()),
-            log_position: 0,
+            block_log_end: 0,
             validator_sets: Default::default(),
             newest_epoch_starts_at_next_block: false,
             record_due_in_next_block: None,
@@ -91,7 +91,7 @@ impl States {
         };
         self.layers.store().commit(&frozen, &checkpoint).unwrap();
         self.layers
-            .finish_checkpoint(self.layers.store().base().unwrap().1);
+            .finish_checkpoint(self.layers.store().checkpoint_view().unwrap().1);
     }
 
     /// Compares the state at every height that must be there.
@@ -129,10 +129,10 @@ fn check_tries(state: &dyn FlatState, root: B256) -> Result<(), StateError> {
     Ok(())
 }
 
-fn keeps() -> impl Strategy<Value = (StateHistory, u64)> {
+fn keeps() -> impl Strategy<Value = (StateHistoryRetention, u64)> {
     prop_oneof![
-        Just((StateHistory::All, u64::MAX)),
-        (0..6u64).prop_map(|blocks| (StateHistory::Blocks(blocks), blocks)),
+        Just((StateHistoryRetention::All, u64::MAX)),
+        (0..6u64).prop_map(|blocks| (StateHistoryRetention::Blocks(blocks), blocks)),
     ]
 }
 
@@ -168,7 +168,7 @@ proptest! {
 fn time_based_state_history_keeps_its_duration_and_a_minimum_number_of_blocks() {
     let dir = tempfile::tempdir().unwrap();
     for (seconds, oldest) in [(0, 300 - 128), (2_000, 99), (3_000, 0)] {
-        let keep = StateHistory::Time(std::time::Duration::from_secs(seconds));
+        let keep = StateHistoryRetention::Time(std::time::Duration::from_secs(seconds));
         let dir = dir.path().join(seconds.to_string());
         std::fs::create_dir(&dir).unwrap();
         let nothing = (MemoryState::default(), B256::ZERO);

@@ -17,7 +17,9 @@ fn writing_a_checkpoint_records_its_duration() {
     grow(&chain, 5);
     chain.shared.checkpointer.lock().join().unwrap();
     let mut registry = Registry::default();
-    chain.metrics().declare(&mut Catalog::new(&mut registry));
+    chain
+        .metrics()
+        .declare(&mut MetricCatalog::new(&mut registry));
     let mut text = String::new();
     encode(&mut text, &registry).unwrap();
     let mut lines = text.lines();

@@ -194,7 +194,7 @@ fn read_block(chain: &Chain, height: Height) -> Result<RawBlock, ReceiptUnprovab
 fn genesis_of(chain: &Chain) -> Result<ClaimedGenesis, ReceiptUnprovable> {
     let spec = chain.spec();
     let excerpt = spec
-        .excerpt
+        .genesis_excerpt
         .clone()
         .or_else(|| GenesisExcerpt::of(&spec.genesis, None));
     Ok(ClaimedGenesis {

@@ -216,7 +216,7 @@ impl ReceiptProofWalk {
         // and could otherwise pass one of them off as the genesis block of an invented chain.
         let looks_ordinary = is_built_by_validator(&spec.genesis_block.header);
         let genesis = VerifiedReceiptProofBlock {
-            hash: spec.genesis_hash_block(),
+            hash: spec.genesis_block_hash(),
             epoch_of_record_in_header: (!looks_ordinary).then_some(Epoch(0)),
         };
 

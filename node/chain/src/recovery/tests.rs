@@ -7,7 +7,7 @@ use axolotl_common::{
     membership::RecordKind,
     recovery::{InvalidRecord, RecordRejection, SealStatementLock},
 };
-use axolotl_ledger::{Block, Unlimited, block::encode_record};
+use axolotl_ledger::{Block, NoTimeLimit, block::encode_record};
 
 mod params;
 mod refused;
@@ -45,7 +45,7 @@ fn locked(
     let height = chain.head().header.number + 1;
     let block = built(chain, block_txs(height), requests);
     let lock = lock_on(chain, Hash(block.hash.0), carries);
-    (block.bytes, lock)
+    (block.encoded_block, lock)
 }
 
 /// Why a record or draft has no place.
@@ -266,7 +266,7 @@ fn the_chain_continues_after_a_crash_at_any_step_of_activating_a_recovery_record
     let staged = copied(dir.path());
     // The adopted block is logged and synced, with the record in it, and nothing more.
     let decoded = Block::decode(&block, CHAIN_ID.into(), &|_| None).unwrap();
-    let executed = chain.execute(decoded, &Unlimited).unwrap();
+    let executed = chain.execute(decoded, &NoTimeLimit).unwrap();
     let proof = FinalityProof::Record(Box::new(record.clone()));
     chain.shared.log_executed_block(&executed, &proof).unwrap();
     let written = copied(dir.path());
@@ -496,7 +496,7 @@ fn a_node_that_already_committed_the_block_a_recovery_finalises_keeps_its_certif
         let draft = draft(&chain, 5, succeeds, &[2, 3], &[2, 3, 6, 7], Some(lock));
         let record = sign(&chain, draft, &[2, 3, 6]);
         let decoded = Block::decode(&block, CHAIN_ID.into(), &|_| None).unwrap();
-        let executed = chain.execute(decoded, &Unlimited).unwrap();
+        let executed = chain.execute(decoded, &NoTimeLimit).unwrap();
         let certificate = decided(&chain, &executed, &[1, 2, 3]);
         chain.append(executed, certificate).unwrap();
         assert!(activated(chain.recovery().activate(&record, None)).is_none());

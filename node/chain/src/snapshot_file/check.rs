@@ -9,7 +9,7 @@ use std::{
 use alloy_primitives::{B256, Bytes};
 use axolotl_common::{Hash, Height, SignedRecord};
 use axolotl_ledger::{
-    ChainSpec, read_planned,
+    ChainSpec, read_planned_record,
     snapshot::{Download, Part, PartRequest, Progress},
 };
 
@@ -78,7 +78,7 @@ impl<'a> SnapshotEpochVerifier<'a> {
             .iter()
             .map(|signed| SignedRecord::clone(signed));
         let adopting_record = block.proof.record().cloned();
-        let planned_record = read_planned(&block.block);
+        let planned_record = read_planned_record(&block.block);
 
         // If an epoch record appears twice, keep the first copy: the signatures of a later copy
         // have not been verified.
@@ -164,7 +164,9 @@ impl StatePartSink for SnapshotStateVerifier {
 
     fn take(&mut self, request: &PartRequest, part: Part) -> Result<(), StateSyncFault> {
         let has_code = |hash: &B256| self.received_code_hashes.contains(hash);
-        let diff = self.state_download.take(request, part, &has_code)?;
+        let diff = self
+            .state_download
+            .verify_and_accept(request, part, &has_code)?;
         self.received_code_hashes.extend(diff.code.into_keys());
         Ok(())
     }

@@ -3,7 +3,7 @@
 use std::{io::Write, sync::Arc};
 
 use axolotl_common::{Height, limits::MAX_BLOCK_RECORD_BYTES};
-use axolotl_storage::{block_log::failed_count, state_store::Base};
+use axolotl_storage::{block_log::failed_count, state_store::CheckpointView};
 
 use super::{
     SnapshotFileError, SnapshotFileSource,
@@ -36,7 +36,7 @@ pub(super) struct SnapshotRecorder<'a, W: Write> {
     chain: &'a Chain,
     /// The view of the checkpoint that is recorded. It is released before the older blocks are
     /// read, because the store's file grows while a view is held.
-    checkpoint_state: Option<Arc<Base>>,
+    checkpoint_state: Option<Arc<CheckpointView>>,
     file: RecordWriter<W>,
     /// Whether the older blocks are recorded too.
     includes_older_blocks: bool,
@@ -66,7 +66,7 @@ impl<'a, W: Write> SnapshotRecorder<'a, W> {
             finality_proof_verifier: StoredProofVerifier::new(chain),
             target_height: Height(base.height()),
             checkpoint_state: Some(base),
-            file: RecordWriter::new(file, chain.spec().genesis_hash_block())?,
+            file: RecordWriter::new(file, chain.spec().genesis_block_hash())?,
             includes_older_blocks: with_blocks,
             lowest_recorded_height: Height(0),
             unwritten_revert_reasons: RevertReasonsByHeight::new(),

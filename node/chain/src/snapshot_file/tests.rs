@@ -30,7 +30,7 @@ fn exported(chain: &Chain, with_blocks: bool) -> (Vec<u8>, SnapshotContents) {
     let last = last.unwrap();
     assert_eq!(last.snapshot_height, contents.height);
     assert_eq!(last.written_older_block_count, contents.older_block_count);
-    assert_eq!(last.state_progress.accounts, contents.accounts);
+    assert_eq!(last.state_progress.received_accounts, contents.accounts);
     (file, contents)
 }
 

@@ -13,7 +13,7 @@ use std::{
 
 use alloy_primitives::B256;
 use axolotl_ledger::{FlatState, StateDiff, StateError};
-use axolotl_storage::state_store::{Base, StateStore, StoreError, diff_bytes};
+use axolotl_storage::state_store::{CheckpointView, StateStore, StateStoreError, diff_bytes};
 
 use crate::{FatalFault, StorageError};
 
@@ -36,7 +36,7 @@ pub(super) struct StateSyncWriter {
 /// A batch that was handed to a writing thread.
 #[derive(Debug)]
 struct BatchBeingWritten {
-    thread: JoinHandle<Result<(), StoreError>>,
+    thread: JoinHandle<Result<(), StateStoreError>>,
     /// Hashes of the contract code in the batch.
     code_hashes: BTreeSet<B256>,
 }
@@ -61,7 +61,11 @@ impl StateSyncWriter {
     ///
     /// The result decides which code is requested, and must not depend on the progress of the
     /// writing thread: a snapshot file holds the answers to one fixed series of requests.
-    pub(super) fn has_code(&self, store_view: &Base, hash: &B256) -> Result<bool, StateError> {
+    pub(super) fn has_code(
+        &self,
+        store_view: &CheckpointView,
+        hash: &B256,
+    ) -> Result<bool, StateError> {
         let is_in_batch = self.pending_code_hashes.contains(hash)
             || self
                 .batch_in_progress

@@ -6,10 +6,10 @@ use axolotl_common::{
     params::{ParamsRequest, ParamsUpdate},
 };
 use axolotl_storage::{
-    Access,
+    DiskAccess,
     block_log::BLOCK_LOG_OPTIONS,
-    record_log::{Item, LogReader, RECORD_HEADER_BYTES},
-    state_store::Pending,
+    record_log::{LogScanItem, RECORD_HEADER_BYTES, RecordLogReader},
+    state_store::PendingChanges,
 };
 
 use super::*;
@@ -54,9 +54,9 @@ fn switched(dir: &Path, options: StorageOptions) -> Chain {
 
 /// Returns the version, the position and the length of each record in the block log.
 fn records(dir: &Path) -> Vec<(u8, usize, usize)> {
-    let log = LogReader::open(&dir.join("blocks"), BLOCK_LOG_OPTIONS).unwrap();
+    let log = RecordLogReader::open(&dir.join("blocks"), BLOCK_LOG_OPTIONS).unwrap();
     let record = |item| match item {
-        Ok(Item::Record(record)) => {
+        Ok(LogScanItem::Record(record)) => {
             let length = RECORD_HEADER_BYTES as usize + record.payload.len();
             (record.payload[0], record.position as usize, length)
         }
@@ -114,7 +114,7 @@ fn compact_disk_formats_are_written_only_after_the_chain_enables_short_signature
 
     fs::write(&version, "1\n").unwrap();
     let inspecting = StorageOptions {
-        disk_access_mode: Access::ReadOnly,
+        disk_access_mode: DiskAccess::ReadOnly,
         ..uncached()
     };
     assert_eq!(view(&open(dir.path(), inspecting)), expected);
@@ -134,8 +134,8 @@ fn colliding_hash_prefixes_never_return_the_wrong_transaction() {
 
     // As if transactions in an earlier and a later block had the same prefix.
     for height in [6, 10] {
-        let mut other = Pending::default();
-        other.transactions.insert(twin(hash), (height, 0));
+        let mut other = PendingChanges::default();
+        other.transaction_positions.insert(twin(hash), (height, 0));
         let add = |store: &axolotl_storage::state_store::StateStore| store.add_index(&other);
         chain.shared.write_store(add).unwrap();
     }

@@ -11,7 +11,7 @@ use axolotl_ledger::{
 
 use super::*;
 
-fn keeping(state_history: StateHistory, checkpoint_blocks: u64) -> StorageOptions {
+fn keeping(state_history: StateHistoryRetention, checkpoint_blocks: u64) -> StorageOptions {
     StorageOptions {
         state_history,
         ..options(checkpoint_blocks)
@@ -21,7 +21,7 @@ fn keeping(state_history: StateHistory, checkpoint_blocks: u64) -> StorageOption
 #[test]
 fn the_state_history_survives_restarts() {
     let dir = tempfile::tempdir().unwrap();
-    let options = keeping(StateHistory::Blocks(20), 5);
+    let options = keeping(StateHistoryRetention::Blocks(20), 5);
     let mut states = BTreeMap::new();
     for round in 1..=5 {
         let chain = open(dir.path(), options);
@@ -54,7 +54,7 @@ fn the_state_history_survives_restarts() {
 #[test]
 fn an_archive_node_keeps_the_state_of_every_block() {
     let dir = tempfile::tempdir().unwrap();
-    let chain = open(dir.path(), keeping(StateHistory::All, 7));
+    let chain = open(dir.path(), keeping(StateHistoryRetention::All, 7));
     grow(&chain, 60);
     chain.close().unwrap();
     for height in 0..=60 {
@@ -101,7 +101,7 @@ fn the_historical_state_of_an_archive_node_matches_a_replay() {
         (1_500, 500)
     };
     let (dir, replay_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let all = keeping(StateHistory::All, 37);
+    let all = keeping(StateHistoryRetention::All, 37);
     let (archive, mut nonces) = (open(dir.path(), all), [0; 16]);
     for height in 1..=blocks {
         append_any(&archive, height, &mut nonces);
@@ -175,12 +175,15 @@ fn blocks_with_logs_are_found_above_and_below_the_checkpoint() {
     grow(&chain, 10);
     chain.close().unwrap();
     grow(&chain, 15);
-    let found = |groups: &[Vec<LogTerm>]| -> Vec<u64> {
+    let found = |groups: &[Vec<LogSearchTerm>]| -> Vec<u64> {
         let found = chain.indexes().blocks_with_logs(groups, 3..=14).unwrap();
         found.iter().map(|height| height.0).collect()
     };
     let all: Vec<u64> = (3..=14).collect();
-    let (store, nobody) = (LogTerm::address(&STORE), LogTerm::address(&Address::ZERO));
+    let (store, nobody) = (
+        LogSearchTerm::address(&STORE),
+        LogSearchTerm::address(&Address::ZERO),
+    );
     let logs = |height| -> Vec<Log> {
         let block = chain.block(Height(height)).unwrap().unwrap();
         block.receipts.iter().flat_map(|r| r.logs.clone()).collect()
@@ -190,7 +193,7 @@ fn blocks_with_logs_are_found_above_and_below_the_checkpoint() {
     assert_eq!(found(&[vec![nobody, store]]), all);
     assert_eq!(found(&[vec![nobody]]), [0_u64; 0]);
     assert_eq!(
-        found(&[vec![store], vec![LogTerm::topic(0, &B256::ZERO)]]),
+        found(&[vec![store], vec![LogSearchTerm::topic(0, &B256::ZERO)]]),
         [0_u64; 0]
     );
 }

@@ -18,7 +18,7 @@ use alloy_primitives::Bytes;
 use axolotl_common::{FinalityProof, Hash, SignedRecord};
 use axolotl_ledger::{
     ChainSpec, ExecutionError, Tx,
-    snapshot::{PartLimits, Progress, read_part},
+    snapshot::{Progress, StatePartLimits, read_part},
 };
 use borsh::BorshDeserialize;
 
@@ -67,7 +67,7 @@ fn many_epochs(dir: &Path) -> Chain {
     let record = sign(&chain, two_survive(&chain, 5, Some(lock)), &[1, 2, 6]);
     chain
         .recovery()
-        .activate(&record, Some(&block.bytes))
+        .activate(&record, Some(&block.encoded_block))
         .unwrap();
     grow_by(&chain, 90, &[2, 5, 6]);
     let succeeds = chain.head().validators.record_hash();
@@ -146,10 +146,10 @@ fn begin(peer: &Chain, chain: &Chain) -> StateSyncDownload {
 fn copy_parts(copy: &mut StateSyncDownload, peer: &Chain, most: usize) -> usize {
     let base = peer.shared.layered_state.base();
     assert_eq!(base.height(), copy.height().0);
-    let limits = PartLimits {
-        leaves: 20,
-        storage_bytes: 0,
-        code_bytes: 0,
+    let limits = StatePartLimits {
+        max_leaves: 20,
+        max_storage_bytes: 0,
+        max_code_bytes: 0,
     };
     for done in 0..most {
         let Some(request) = copy.next_request() else {
@@ -176,7 +176,7 @@ pub(super) fn follow(chain: &Chain, peer: &Chain, to: u64) {
     for raw in peer.raw_blocks(from, count, usize::MAX).unwrap() {
         let certificate = raw.proof.certificate().unwrap().clone();
         let block = Block::decode(&raw.block, CHAIN_ID.into(), &|_| None).unwrap();
-        let executed = chain.execute(block, &Unlimited).unwrap();
+        let executed = chain.execute(block, &NoTimeLimit).unwrap();
         chain.append(executed, certificate).unwrap();
     }
     chain.publish().unwrap();
@@ -224,7 +224,7 @@ fn check_all(chain: &Chain, peer: &Chain) {
     let blocks = |chain: &Chain| chain.raw_blocks(Height(1), 1_000, usize::MAX).unwrap();
     assert_eq!(blocks(chain), blocks(peer));
     let logs = |chain: &Chain| {
-        let groups = [vec![LogTerm::address(&STORE)]];
+        let groups = [vec![LogSearchTerm::address(&STORE)]];
         chain.indexes().blocks_with_logs(&groups, 1..=HEAD).unwrap()
     };
     assert_eq!(logs(chain), logs(peer));
@@ -251,7 +251,7 @@ fn state_sync_and_backfill_reproduce_a_peers_chain_across_restarts() {
         }
     }
     assert!(copy.is_complete());
-    assert_eq!(copy.progress().share, Progress::WHOLE);
+    assert_eq!(copy.progress().completed_share_q32, Progress::WHOLE);
     let mut heads = chain.subscribe();
     heads.mark_unchanged();
     chain.state_sync().adopt(copy).unwrap();
@@ -308,7 +308,7 @@ fn an_interrupted_state_sync_resumes_only_while_the_peer_serves_the_same_state()
     assert_eq!(copy_parts(&mut copy, &peer, 7), 7);
     copy.save().unwrap();
     let saved = copy.progress();
-    assert!(saved.accounts > 0 && saved.share < Progress::WHOLE);
+    assert!(saved.received_accounts > 0 && saved.completed_share_q32 < Progress::WHOLE);
     assert_eq!(copy_parts(&mut copy, &peer, 2), 2);
     // One more was asked for.
     copy.next_request().unwrap();
@@ -415,7 +415,7 @@ fn a_backfill_ends_when_another_state_sync_moves_the_oldest_block() {
 fn indexed(
     chain: &Chain,
     account: &Address,
-    order: crate::Order,
+    order: crate::TransactionListOrder,
 ) -> Option<crate::AddressTransactions> {
     let all = (Height(0), 0)..(Height(u64::MAX), 0);
     chain
@@ -428,7 +428,7 @@ fn indexed(
 fn check_index(chain: &Chain) -> u64 {
     let newest = chain.block(Height(HEAD)).unwrap().unwrap();
     let account = newest.block.transactions[0].sender();
-    let found = indexed(chain, &account, crate::Order::NewestFirst);
+    let found = indexed(chain, &account, crate::TransactionListOrder::NewestFirst);
     let found = found.expect("this node keeps the index");
     let mut expected = Vec::new();
     for height in (found.complete_from_height.0..=HEAD).rev().map(Height) {
@@ -442,7 +442,7 @@ fn check_index(chain: &Chain) -> u64 {
     }
     assert_eq!(found.heights_and_indexes, expected);
     expected.reverse();
-    let ascending = indexed(chain, &account, crate::Order::OldestFirst);
+    let ascending = indexed(chain, &account, crate::TransactionListOrder::OldestFirst);
     assert_eq!(ascending.unwrap().heights_and_indexes, expected);
     found.complete_from_height.0
 }
@@ -475,9 +475,12 @@ fn backfill_extends_the_address_index_to_the_older_blocks() {
 
     let chain = open_four(dir.path(), with(Some(false)));
     let nobody = Address::ZERO;
-    assert_eq!(indexed(&chain, &nobody, crate::Order::NewestFirst), None);
+    assert_eq!(
+        indexed(&chain, &nobody, crate::TransactionListOrder::NewestFirst),
+        None
+    );
     drop(chain);
     let chain = open_four(dir.path(), with(Some(true)));
-    let begun = indexed(&chain, &nobody, crate::Order::NewestFirst).unwrap();
+    let begun = indexed(&chain, &nobody, crate::TransactionListOrder::NewestFirst).unwrap();
     assert_eq!(begun.complete_from_height, Height(HEAD + 1), "from now on");
 }

@@ -1,6 +1,6 @@
 //! A block log that ends below the checkpoint, and a state store that cannot be rebuilt.
 
-use axolotl_storage::{Access, state_store::StateHistory};
+use axolotl_storage::{DiskAccess, state_store::StateHistoryRetention};
 
 use super::*;
 
@@ -67,7 +67,7 @@ fn the_checkpoint_survives_a_deleted_block_log() {
 #[test]
 fn a_read_only_chain_rewinds_to_its_last_readable_block_without_writing() {
     // With and without the state history to roll back by.
-    for state_history in [1, 100].map(StateHistory::Blocks) {
+    for state_history in [1, 100].map(StateHistoryRetention::Blocks) {
         let dir = tempfile::tempdir().unwrap();
         let options = || StorageOptions {
             state_history,
@@ -81,7 +81,7 @@ fn a_read_only_chain_rewinds_to_its_last_readable_block_without_writing() {
         let chain = open(
             dir.path(),
             StorageOptions {
-                disk_access_mode: Access::ReadOnly,
+                disk_access_mode: DiskAccess::ReadOnly,
                 ..options()
             },
         );

@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use axolotl_storage::block_log::NewBlock;
+use axolotl_storage::block_log::BlockToAppend;
 
 use super::{
     scrub::{given, noted, proven, read_on},
@@ -127,9 +127,9 @@ fn a_stored_block_with_a_wrong_proof_or_sender_count_is_damaged_despite_a_valid_
         let chain = busy(dir.path());
         let (block, proof) = (given(&chain, BUSY.0).block, given(&chain, proven).proof);
         let senders = vec![Address::ZERO; senders];
-        let record = NewBlock {
+        let record = BlockToAppend {
             height: BUSY,
-            block: &block,
+            encoded_block: &block,
             proof: &proof,
             receipts: None,
             senders: &senders,

@@ -11,12 +11,12 @@ use super::*;
 fn decide(chain: &Chain, seed: u8, requests: Vec<Bytes>) {
     let (height, epoch) = (chain.tip().height().next(), chain.tip().validators.epoch());
     let attributes = BlockAttributes {
-        timestamp: 1_000 + height.0,
-        builder: validator(),
+        timestamp_secs: 1_000 + height.0,
+        builder_key: validator(),
         requests,
     };
     let mut txs = List(block_txs(height.0).into());
-    let built = chain.build(attributes, &mut txs, &Unlimited).unwrap();
+    let built = chain.build(attributes, &mut txs, &NoTimeLimit).unwrap();
     let (round, block, key) = (
         Round(0),
         Hash(built.hash.0),
@@ -202,7 +202,7 @@ fn receipts_cannot_be_recomputed_once_the_parent_state_is_pruned() {
     chain.close().unwrap();
     drop(chain);
     let without_history = StorageOptions {
-        state_history: StateHistory::Blocks(0),
+        state_history: StateHistoryRetention::Blocks(0),
         ..options(NEVER)
     };
     let chain = open(dir.path(), without_history);

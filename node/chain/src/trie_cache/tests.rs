@@ -7,7 +7,7 @@ use axolotl_ledger::{
 };
 use axolotl_storage::{
     schema::Checkpoint,
-    state_store::{Pending, StateHistory, StateStore},
+    state_store::{PendingChanges, StateHistoryRetention, StateStore},
 };
 
 use super::*;
@@ -72,9 +72,13 @@ fn contents(state: &dyn FlatState) -> Contents {
 fn cached_reads_of_each_checkpoint_stay_correct_while_trie_nodes_split_and_merge() {
     for max_bytes in [0, 16 << 10, 8 << 20] {
         let dir = tempfile::tempdir().unwrap();
-        let store =
-            StateStore::open(&dir.path().join("state"), 1 << 20, StateHistory::All).unwrap();
-        let mut view = CachedCheckpointState::new(store.base().unwrap().1, max_bytes);
+        let store = StateStore::open(
+            &dir.path().join("state"),
+            1 << 20,
+            StateHistoryRetention::All,
+        )
+        .unwrap();
+        let mut view = CachedCheckpointState::new(store.checkpoint_view().unwrap().1, max_bytes);
         let mut expected = MemoryState::default();
         let steps = [
             (0..9, 1),
@@ -85,7 +89,7 @@ fn cached_reads_of_each_checkpoint_stay_correct_while_trie_nodes_split_and_merge
             (7..200, 0),
         ];
         for (number, (numbers, nonce)) in (1..).zip(steps) {
-            let (mut pending, before) = (Pending::default(), contents(&expected));
+            let (mut pending, before) = (PendingChanges::default(), contents(&expected));
             let mut diff = changes(numbers, nonce);
             update_root(&view, &mut diff).unwrap();
             expected.apply(&diff);
@@ -95,19 +99,20 @@ fn cached_reads_of_each_checkpoint_stay_correct_while_trie_nodes_split_and_merge
                 ..Header::default()
             };
             let checkpoint = Checkpoint {
-                genesis: B256::ZERO,
-                hash: header.hash_slow(),
+                genesis_hash: B256::ZERO,
+                block_hash: header.hash_slow(),
                 header,
-                log_position: 0,
+                block_log_end: 0,
                 validator_sets: Default::default(),
                 newest_epoch_starts_at_next_block: false,
                 record_due_in_next_block: None,
                 authority_generation: 0,
             };
             store.commit(&pending, &checkpoint).unwrap();
-            let next = view.advance_to(store.base().unwrap().1, &pending.diff);
+            let next = view.advance_to(store.checkpoint_view().unwrap().1, &pending.diff);
             if max_bytes > 1 << 20 {
-                let cold = CachedCheckpointState::new(store.base().unwrap().1, max_bytes);
+                let cold =
+                    CachedCheckpointState::new(store.checkpoint_view().unwrap().1, max_bytes);
                 let is_cached = || {
                     let location = cold.locate::<U256>(Some(key(0)), &key(5)).unwrap();
                     matches!(location, LeafLocation::Cached(_))

@@ -105,7 +105,7 @@ impl WarmUpWalk {
 
         let account_count = view
             .branch(&root_key(None))?
-            .map_or(0, |root| root.leaves());
+            .map_or(0, |root| root.leaf_count());
         let Some(first_byte) = self.unread_account_prefixes.next() else {
             return Ok(false);
         };
@@ -140,7 +140,7 @@ impl WarmUpWalk {
             };
 
             for (nibble, child) in branch.children() {
-                if child.leaves > BUCKET_LEAVES {
+                if child.leaf_count > BUCKET_LEAVES {
                     let mut child_key = key;
                     child_key.prefix.push(nibble);
                     self.enqueue(child_key);
@@ -154,5 +154,8 @@ impl WarmUpWalk {
 /// Returns the key of the root of an account's storage trie, or of the account trie for `None`.
 fn root_key(account: Option<B256>) -> BranchKey {
     let prefix = Nibbles::new();
-    BranchKey { account, prefix }
+    BranchKey {
+        storage_trie_account: account,
+        prefix,
+    }
 }

@@ -170,7 +170,7 @@ fn detects_a_node_ignoring_signs_of_lost_writes_in_its_own_files() {
 }
 
 #[test]
-fn detects_an_amnesia_check_that_relies_on_incomplete_answers_from_peers() {
+fn detects_a_startup_check_for_lost_votes_that_relies_on_incomplete_answers_from_peers() {
     for mutant in [Mutant::AnswersNotReplayed, Mutant::AnswerFromAheadCounted] {
         finds(mutant, "double_sign", 1_000, disk_faults::damaged_disks);
     }
@@ -222,7 +222,7 @@ fn detects_a_registry_not_showing_rolled_back_validators_that_their_epoch_has_en
 }
 
 #[test]
-fn detects_a_registry_not_showing_a_validator_that_it_refuses_how_far_the_chain_has_got() {
+fn detects_a_registry_withholding_proof_of_the_chains_progress_from_a_rejected_validator() {
     finds(OfRegistry::RefusedShownNothing, "agreement", 400, |seed| {
         but(
             &["double_sign", "frontier", "records", "seals"],
@@ -314,7 +314,7 @@ fn detects_a_node_rejecting_a_parent_block_whose_timestamp_is_ahead_of_its_clock
 }
 
 #[test]
-fn detects_an_amnesia_check_that_trusts_a_peer_with_lost_votes() {
+fn detects_a_startup_check_for_lost_votes_that_trusts_a_peer_that_also_lost_votes() {
     finds(
         Mutant::UnfitAnswerCounted,
         "double_sign",
@@ -416,7 +416,7 @@ fn detects_a_block_of_a_later_round_that_is_too_slow_for_its_timeouts() {
 }
 
 #[test]
-fn detects_silent_proposers_that_cost_a_block_period_each() {
+fn detects_the_block_period_being_added_to_the_propose_timeout_of_every_round() {
     let mutant = Mutant::PeriodTimeoutInLaterRounds;
     finds(mutant, "period length", 4, |seed| {
         period::silent_proposers(seed, 2)
@@ -424,7 +424,7 @@ fn detects_silent_proposers_that_cost_a_block_period_each() {
 }
 
 #[test]
-fn detects_each_way_in_which_a_preview_could_waste_more_than_one_block() {
+fn detects_transactions_sent_ahead_of_a_proposal_wasting_more_than_one_block_execution() {
     for (mutant, rule) in [
         (Mutant::PreviewFromAnybody, "preview author"),
         (Mutant::PreviewPartsInAnyOrder, "preview order"),
@@ -441,7 +441,7 @@ fn detects_each_way_in_which_a_preview_could_waste_more_than_one_block() {
 // Lost quorums: rules of a node.
 
 #[test]
-fn detects_a_validator_confirming_that_it_sealed_an_epoch_without_logging_the_seal() {
+fn detects_a_validator_promising_to_stop_voting_in_an_epoch_without_logging_the_promise() {
     finds(
         Mutant::SealNotLogged,
         "seals",
@@ -451,7 +451,7 @@ fn detects_a_validator_confirming_that_it_sealed_an_epoch_without_logging_the_se
 }
 
 #[test]
-fn detects_a_node_forgetting_its_seal_after_state_sync() {
+fn detects_a_node_forgetting_its_promise_to_stop_voting_after_state_sync() {
     let setup = schedules::sealed_while_copying;
     finds(Mutant::SealDropped, "seals", 20, setup);
 }
@@ -470,7 +470,7 @@ fn detects_pruning_of_blocks_that_an_absent_validator_still_needs() {
 }
 
 #[test]
-fn detects_a_node_sealing_its_epoch_while_the_chain_is_alive() {
+fn detects_a_node_agreeing_to_stop_voting_for_a_recovery_while_the_chain_is_alive() {
     finds(
         Mutant::VetoIgnored,
         "healthy",
@@ -480,7 +480,7 @@ fn detects_a_node_sealing_its_epoch_while_the_chain_is_alive() {
 }
 
 #[test]
-fn detects_early_sealing_without_proof_that_the_missing_validators_are_gone() {
+fn detects_a_node_that_stops_voting_early_without_proof_that_missing_validators_are_gone() {
     finds(Mutant::ExitsAssumed, "sealed", 3, vetoes::two_silent);
     finds(
         Mutant::OneExitSuffices,
@@ -546,7 +546,7 @@ fn detects_a_chain_keeping_its_long_idle_interval_while_blocks_are_needed() {
 }
 
 #[test]
-fn detects_a_node_obeying_a_registry_that_should_be_fenced() {
+fn detects_a_node_obeying_a_recovery_attempt_older_than_one_it_has_promised_to_obey() {
     let setup = schedules::two_registries_in_turn;
     finds(Mutant::FenceIgnored, "records", 20, setup);
 }
@@ -584,7 +584,7 @@ fn detects_a_node_following_a_chain_restart_on_the_authoritys_signature_alone() 
 }
 
 #[test]
-fn detects_a_planned_record_that_bypasses_the_owners_control_of_their_seats() {
+fn detects_a_validator_set_change_that_bypasses_the_owners_control_of_their_validators() {
     for rule in [
         OfAll::EndorsementUnchecked,
         OfAll::OwnersNotAsked,
@@ -597,7 +597,7 @@ fn detects_a_planned_record_that_bypasses_the_owners_control_of_their_seats() {
 }
 
 #[test]
-fn detects_a_registry_that_replays_or_stretches_a_motion() {
+fn detects_a_registry_replaying_or_exceeding_a_change_that_owners_approved() {
     for (rule, invariant) in [
         (OfAll::MotionReplayed, "replay"),
         (OfAll::DataLossKeepsGovernance, "data_loss"),
@@ -617,7 +617,7 @@ fn detects_a_registry_that_replays_or_stretches_a_motion() {
 }
 
 #[test]
-fn detects_a_vote_that_swaps_can_void_or_starve_or_that_outlasts_its_expiry() {
+fn detects_an_owner_vote_voided_or_starved_by_validator_replacements_or_enacted_after_expiry() {
     let carried = |seed| vote(seed, Ending::Carried);
     finds(Mutant::MotionApprovalsDropped, "vote", 4, carried);
     finds(OfRegistry::MotionRewritten, "vote", 8, carried);
@@ -701,12 +701,12 @@ fn detects_a_key_thief_raising_the_registry_run_number_until_nodes_accept_no_new
 }
 
 #[test]
-fn detects_a_node_sealing_an_epoch_far_above_the_current_one() {
+fn detects_a_node_promising_to_stop_voting_in_an_epoch_far_above_the_current_one() {
     finds(Mutant::SealJumps, "progress", 10, thefts::usurped);
 }
 
 #[test]
-fn detects_a_planned_record_that_leaves_no_epoch_number_for_a_recovery() {
+fn detects_a_validator_set_change_that_leaves_no_epoch_number_for_a_recovery() {
     finds(Mutant::LastNumberUsed, "progress", 20, thefts::locked);
 }
 
@@ -879,7 +879,7 @@ fn detects_a_spare_added_while_a_validator_awaits_replacement() {
 }
 
 #[test]
-fn detects_a_seat_move_that_does_not_improve_the_zone_balance() {
+fn detects_a_validator_moved_to_another_zone_without_improving_the_zone_balance() {
     let setup = |seed| fleets::stopped_beside_spares(seed, 1);
     finds(OfRegistry::MovedInVain, "moves", 4, setup);
 }
@@ -1097,7 +1097,7 @@ fn detects_a_registry_permitting_pruning_before_enough_nodes_are_confirmed_to_ke
 }
 
 #[test]
-fn detects_a_node_pruning_on_a_stale_permit() {
+fn detects_a_node_pruning_although_other_nodes_rely_on_it_for_a_full_copy_or_theirs_is_gone() {
     finds(
         Mutant::FullCopyPrunes,
         "promise",
@@ -1151,7 +1151,7 @@ fn detects_a_restored_registry_not_starting_nodes_created_after_its_backup() {
 }
 
 #[test]
-fn detects_a_restored_registry_acting_before_a_takeover() {
+fn detects_a_restored_registry_acting_before_the_operator_lets_it_take_over() {
     finds(
         OfRegistry::RestoredActs,
         "restored",
@@ -1183,7 +1183,7 @@ fn detects_a_node_without_its_data_directory_being_counted_as_a_survivor() {
 }
 
 #[test]
-fn detects_a_strict_health_check_counting_healthy_nodes_instead_of_seats() {
+fn detects_a_strict_health_check_counting_all_healthy_nodes_instead_of_validators() {
     finds(
         OfRegistry::SeatsNotCounted,
         "green",
@@ -1195,7 +1195,7 @@ fn detects_a_strict_health_check_counting_healthy_nodes_instead_of_seats() {
 // Members whose nodes are started by hand.
 
 #[test]
-fn detects_a_replaced_validator_that_needs_a_restart_to_be_a_spare() {
+fn detects_a_replaced_validator_that_cannot_become_a_validator_again_until_restarted() {
     finds(
         OfRegistry::MutedUntilRestart,
         "return",
@@ -1205,7 +1205,7 @@ fn detects_a_replaced_validator_that_needs_a_restart_to_be_a_spare() {
 }
 
 #[test]
-fn detects_a_spare_that_counts_although_it_is_cut_off() {
+fn detects_a_cut_off_standby_node_being_counted_as_an_available_replacement() {
     finds(
         OfRegistry::CutOffSpareCounts,
         "green",
@@ -1222,14 +1222,14 @@ fn detects_a_hand_started_validator_that_keeps_its_seat_in_a_crash_loop() {
 }
 
 #[test]
-fn detects_a_full_disk_that_only_a_heartbeat_could_report() {
+fn detects_a_registry_overlooking_that_a_node_exited_because_its_disk_is_full() {
     finds(OfRegistry::FullDiskExitIgnored, "full_disk", 2, |seed| {
         members::full_disk(seed, false)
     });
 }
 
 #[test]
-fn detects_a_node_that_stays_unfit_because_it_has_lost_its_seat() {
+fn detects_a_node_with_lost_votes_staying_barred_from_voting_after_leaving_the_validator_set() {
     finds(
         Mutant::UnfitWithoutSeat,
         "return",
@@ -1239,7 +1239,7 @@ fn detects_a_node_that_stays_unfit_because_it_has_lost_its_seat() {
 }
 
 #[test]
-fn detects_a_node_that_forgets_lost_votes_in_an_earlier_epoch_without_a_seat() {
+fn detects_a_node_forgetting_its_lost_votes_in_an_earlier_epoch_where_it_was_no_validator() {
     finds(
         Mutant::SeatlessLossForgotten,
         "forgotten_loss",

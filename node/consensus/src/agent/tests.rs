@@ -209,7 +209,7 @@ fn refusal(effects: Vec<Effect>) -> Option<&'static str> {
 
 /// Directives that are refused and leave no promise behind.
 #[test]
-fn a_node_that_refuses_a_directive_neither_promises_its_ballot_nor_seals_the_epoch() {
+fn a_node_that_refuses_a_registry_command_stores_no_promise_and_does_not_stop_voting() {
     type Change = fn(&mut Bench);
     let seal = |attempt| {
         move |_: &Bench| Directive::Seal {
@@ -294,7 +294,7 @@ fn a_node_that_refuses_a_directive_neither_promises_its_ballot_nor_seals_the_epo
 }
 
 #[test]
-fn a_validator_refuses_to_seal_its_epoch_while_the_chain_may_be_alive() {
+fn a_validator_refuses_to_stop_voting_for_a_recovery_while_the_chain_may_be_alive() {
     let peer = |number| ConnectedPeer {
         key: key(number).public(),
         height: Height(4),
@@ -321,7 +321,7 @@ fn a_validator_refuses_to_seal_its_epoch_while_the_chain_may_be_alive() {
 }
 
 #[test]
-fn a_node_stores_the_ballot_and_its_seal_durably_before_it_answers_a_seal_directive() {
+fn a_node_persists_its_promises_before_answering_a_command_to_stop_voting_for_a_recovery() {
     let mut bench = Bench::new();
     let effects = bench.seal(3);
     let places = [
@@ -452,7 +452,7 @@ fn a_node_fetches_the_block_a_recovery_finalises_only_once_and_ignores_results_o
 }
 
 #[test]
-fn a_draft_is_not_acknowledged_if_a_higher_ballot_was_promised_while_staging() {
+fn a_recovery_draft_is_not_acknowledged_if_a_later_attempt_was_accepted_while_saving_it() {
     for (promised, expected) in [(3, None), (4, Some("ballot_below"))] {
         let mut bench = Bench::new();
         let draft = record(&bench, false);

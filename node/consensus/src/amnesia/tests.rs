@@ -64,7 +64,7 @@ fn votes_of_replaced_validators_are_kept_for_one_epoch() {
 }
 
 #[test]
-fn the_check_passes_once_enough_distinct_other_validators_have_answered() {
+fn the_startup_check_for_lost_votes_passes_once_enough_distinct_other_validators_have_answered() {
     // (members, answers that suffice)
     for (n, wanted) in [(1u8, 0u8), (2, 1), (3, 1), (4, 2), (5, 2), (7, 3), (10, 4)] {
         let members: Vec<u8> = (1..=n).collect();
@@ -125,7 +125,7 @@ fn signs_at(check: &mut AmnesiaCheck, height: u64, answers: &[AmnesiaCheckAnswer
 }
 
 #[test]
-fn an_answer_counts_only_for_heights_above_the_lowest_head_that_the_peer_reported() {
+fn a_peers_answer_permits_signing_only_above_the_lowest_head_that_this_peer_reported() {
     let mut check = AmnesiaCheck::default();
     assert!(!signs_at(
         &mut check,
@@ -136,7 +136,7 @@ fn an_answer_counts_only_for_heights_above_the_lowest_head_that_the_peer_reporte
 }
 
 #[test]
-fn after_a_lost_vote_signing_resumes_only_with_a_later_block_and_new_answers() {
+fn a_node_whose_log_lost_a_vote_signs_again_only_after_a_later_block_and_new_peer_answers() {
     let answers = [blank(2, 0, false), blank(3, 0, false), blank(4, 0, false)];
     let mut check = AmnesiaCheck::default();
     check.note_lost_vote(&vote(0, 7, 0, VoteKind::Prevote, 1));

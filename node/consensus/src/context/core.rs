@@ -299,7 +299,7 @@ impl TendermintCore {
 
 /// Expresses the committee's thresholds, which are numbers of votes, as the library's fractions.
 ///
-/// The library tests whether the votes are strictly more than a fraction of all `n` validators.
+/// The library tests whether the votes are strictly more than a fraction of all `validator_count` validators.
 /// With the fraction `(q - 1) / n`, that holds exactly for `q` votes or more.
 fn thresholds(committee: &Committee) -> ThresholdParams {
     let validator_count = u64::try_from(committee.len()).unwrap_or(u64::MAX);

@@ -72,7 +72,7 @@ fn at_height_five(config: ConsensusConfig) -> (Driver, Arc<ValidatorSet>) {
 }
 
 #[test]
-fn a_running_node_that_becomes_a_validator_votes_only_after_the_amnesia_check() {
+fn a_new_validator_votes_only_after_its_peers_have_reported_the_highest_vote_of_its_key() {
     let (mut driver, old) = at_height_five(config(5));
     assert!(!driver.is_validator() && !driver.is_voter());
     let new = Arc::new(set(4, &[1, 2, 3, 5]));
@@ -112,7 +112,7 @@ fn a_removed_validator_follows_the_rounds_without_signing() {
 }
 
 #[test]
-fn a_validator_signs_nothing_in_an_epoch_whose_record_names_another_volume() {
+fn a_validator_signs_nothing_in_an_epoch_that_binds_its_key_to_another_data_volume() {
     let named = |epoch, volume| {
         let members = [1, 2, 3, 5].map(|number| Member {
             node_id: NodeId::numbered(u64::from(number)),

@@ -17,7 +17,7 @@ use super::*;
 use crate::test_support::{chain, key, set, testimony};
 
 #[test]
-fn after_a_seal_no_input_causes_a_signature_or_changes_the_lock() {
+fn after_a_promise_to_stop_voting_no_input_causes_a_signature_or_changes_the_locked_block() {
     let benches: [fn() -> Bench; 4] = [
         || Bench::new(1),
         || Bench::new(1).answered(),
@@ -65,7 +65,7 @@ fn after_a_seal_no_input_causes_a_signature_or_changes_the_lock() {
 }
 
 #[test]
-fn the_seal_is_durable_before_it_is_reported() {
+fn a_promise_to_stop_voting_is_flushed_to_the_log_before_it_is_reported() {
     let mut bench = Bench::locked();
     let effects = bench.seal(EPOCH.0);
     let performed: Vec<_> = effects
@@ -92,7 +92,7 @@ fn the_seal_is_durable_before_it_is_reported() {
 }
 
 #[test]
-fn a_sealed_node_syncs_to_later_heights_but_does_not_vote_there() {
+fn a_node_that_promised_to_stop_voting_syncs_to_later_heights_but_does_not_vote_there() {
     let mut bench = Bench::locked();
     bench.seal(EPOCH.0);
     let certificate = CommitCertificate {
@@ -151,7 +151,7 @@ fn a_sealed_node_syncs_to_later_heights_but_does_not_vote_there() {
 }
 
 #[test]
-fn a_sealed_validator_votes_again_in_a_later_epoch() {
+fn a_validator_that_promised_to_stop_voting_in_one_epoch_votes_again_in_a_later_one() {
     for restart in [false, true] {
         let mut bench = Bench::locked();
         bench.seal(EPOCH.0);
@@ -177,7 +177,7 @@ fn a_sealed_validator_votes_again_in_a_later_epoch() {
 }
 
 #[test]
-fn a_learner_that_becomes_a_validator_does_not_vote_in_an_epoch_it_has_sealed() {
+fn a_node_that_promised_not_to_vote_in_an_epoch_keeps_the_promise_on_becoming_a_validator() {
     let mut bench = Bench::new(9);
     bench.seal(4);
     let effects = bench.step(message(Payload::Vote(vote_of(
@@ -364,7 +364,7 @@ fn note(author: u8, epoch: u64) -> SignedSealNote {
 }
 
 #[test]
-fn a_validator_whose_log_lost_its_seal_stops_voting_in_that_epoch() {
+fn a_validator_shown_its_promise_to_stop_voting_honours_it_although_its_log_lost_it() {
     for answered in [false, true] {
         let mut bench = Bench::new(1);
         if answered {
@@ -410,7 +410,7 @@ fn a_validator_whose_log_lost_its_seal_stops_voting_in_that_epoch() {
 }
 
 #[test]
-fn a_validator_shown_proof_that_it_sealed_an_epoch_becomes_unfit_only_if_its_log_lacks_that_seal() {
+fn a_validator_shown_its_promise_to_stop_voting_reports_data_loss_only_if_its_log_lacks_it() {
     let mut bench = Bench::new(1).answered();
     bench.seal(EPOCH.0);
     assert!(bench.step(Input::SealSeen(note(1, 3))).is_empty());
@@ -422,7 +422,7 @@ fn a_validator_shown_proof_that_it_sealed_an_epoch_becomes_unfit_only_if_its_log
 }
 
 #[test]
-fn a_sealed_validator_becomes_unfit_on_an_unknown_vote_signed_with_its_key() {
+fn a_validator_that_promised_to_stop_voting_still_detects_an_unknown_vote_signed_with_its_key() {
     let mut bench = Bench::locked();
     bench.seal(EPOCH.0);
     let own = bench

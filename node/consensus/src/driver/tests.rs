@@ -376,7 +376,7 @@ fn the_leader_waits_for_the_min_block_interval_or_the_empty_block_interval() {
 }
 
 #[test]
-fn a_changed_block_size_limit_and_block_interval_apply_from_the_height_that_brings_them() {
+fn a_changed_block_size_limit_and_block_interval_apply_from_their_activation_height() {
     let (mut driver, set) = at_height_five();
     let large = |height| {
         let (mut message, ..) = proposal(0, 2, 2, 5);
@@ -729,7 +729,7 @@ fn replaying_the_log_resends_the_same_votes_as_messages_that_gossip_treats_as_ne
 }
 
 #[test]
-fn an_own_vote_that_the_log_lacks_makes_the_node_unfit() {
+fn a_node_stops_voting_on_seeing_an_own_vote_that_its_log_lacks() {
     let set = Arc::new(set(3, &[1, 2, 3, 4]));
     let Payload::Vote(own) = vote(3, 5, 4, 1).payload else {
         unreachable!("a vote");

@@ -121,7 +121,7 @@ fn a_flood_of_heartbeats_is_relayed_only_four_times_a_second() {
 }
 
 #[test]
-fn a_block_is_due_when_a_heartbeat_is_missed_or_asks_for_one() {
+fn an_idle_chain_makes_a_block_early_if_a_validators_heartbeat_is_missing_or_requests_a_block() {
     let (mut heartbeats, driver) = idle_validator();
     assert_eq!(
         heartbeats.early_block_due_at(&driver),

@@ -25,7 +25,7 @@ fn blocks_that_a_disconnected_validator_needs_are_kept_for_a_day() {
 }
 
 #[test]
-fn a_replaced_validator_no_longer_prevents_pruning_once_forgotten() {
+fn a_validator_that_has_left_the_set_no_longer_prevents_block_pruning() {
     let mut heads = KnownHeads::new(Duration::ZERO);
     let (own, before, after) = (key(1).public(), set(0, &[1, 2, 3, 4]), set(1, &[1, 2, 3]));
     let reports = [2, 3]

@@ -71,7 +71,7 @@ fn signed(record: EpochRecord) -> SignedRecord {
 }
 
 #[test]
-fn a_record_becomes_pending_only_if_the_next_block_may_carry_it() {
+fn an_epoch_record_is_queued_only_if_it_is_valid_for_inclusion_in_the_next_block() {
     let in_force = set(0, &[1, 2, 3, 4]);
     let good = record(&in_force, 3, Some(20));
     let elsewhere = EpochRecord {
@@ -120,7 +120,7 @@ fn a_record_becomes_pending_only_if_the_next_block_may_carry_it() {
 }
 
 #[test]
-fn a_flood_of_records_does_not_evict_one_that_the_node_would_vote_for() {
+fn a_flood_of_epoch_records_does_not_evict_a_queued_record_that_the_node_would_vote_for() {
     let in_force = set(0, &[1, 2, 3, 4]);
     let numbered = |number| signed(record(&in_force, number, None));
     let mut pending = PendingRecords::default();
@@ -248,7 +248,7 @@ fn a_fork_cancellation_is_pending_only_while_the_fork_is_scheduled_and_not_yet_a
 }
 
 #[test]
-fn a_record_is_forgotten_when_it_is_in_force_superseded_or_expired() {
+fn a_queued_epoch_record_is_dropped_once_it_takes_effect_is_superseded_or_expires() {
     let in_force = set(0, &[1, 2, 3, 4]);
     let mine = record(&in_force, 3, Some(12));
     let other = record(&in_force, 2, None);
@@ -292,7 +292,7 @@ fn a_record_is_forgotten_when_it_is_in_force_superseded_or_expired() {
 }
 
 #[test]
-fn records_of_a_replaced_authority_are_evicted_first_despite_higher_numbers() {
+fn queued_epoch_records_of_a_replaced_registry_key_are_evicted_first_despite_higher_numbers() {
     let in_force = set(0, &[1, 2, 3, 4]);
     let mut appointment = Appointment {
         authority_generation: 1,

@@ -84,7 +84,7 @@ fn judge(
 }
 
 #[test]
-fn a_validator_change_waits_for_the_delay_unless_silence_or_approvals_justify_it() {
+fn a_validator_set_change_is_delayed_unless_approved_or_replacing_silent_validators() {
     let early = Some("change_delay");
     let stranger = Some("seat_not_accepted");
     let many: Vec<u8> = (1..=104).filter(|seed| !(90..=99).contains(seed)).collect();
@@ -159,7 +159,7 @@ fn a_fork_activation_gets_a_vote_only_if_supported_and_after_the_change_delay() 
 }
 
 #[test]
-fn a_validator_key_on_a_new_volume_must_accept_its_seat_like_a_new_node() {
+fn a_validator_moved_to_a_new_data_volume_must_consent_to_joining_the_set_like_a_new_node() {
     let mut next = members(&[1, 2, 3, 4]);
     next[3].volume_id = VolumeId([44; 16]);
     assert_eq!(
@@ -171,7 +171,7 @@ fn a_validator_key_on_a_new_volume_must_accept_its_seat_like_a_new_node() {
 }
 
 #[test]
-fn a_record_of_a_replaced_authority_gets_no_vote() {
+fn an_epoch_record_signed_by_a_replaced_registry_key_gets_no_vote() {
     let appoint = |generation| {
         let mut appointment = Appointment {
             authority_generation: generation,

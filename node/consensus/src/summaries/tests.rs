@@ -19,7 +19,7 @@ fn read(bytes: &[u8]) -> Option<BlockSummary> {
 }
 
 #[test]
-fn a_summary_is_cached_until_a_different_valid_block_is_read() {
+fn a_block_summary_is_cached_until_a_different_valid_block_is_read() {
     let mut summaries = BlockSummaryCache::new(read);
     let block = |bytes: &[u8]| Bytes::copy_from_slice(bytes);
     for (bytes, height, read) in [

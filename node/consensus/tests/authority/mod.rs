@@ -12,7 +12,7 @@ fn a_leader_with_a_stolen_authority_key_cannot_unseat_a_validator() {
 }
 
 #[test]
-fn a_validator_that_returns_too_late_votes_for_its_own_replacement() {
+fn a_validator_that_returns_after_peers_locked_on_the_block_replacing_it_votes_for_that_block() {
     holds(20, thefts::back_too_late);
 }
 
@@ -54,7 +54,7 @@ fn a_gas_limit_changes_after_the_delay_but_a_reward_or_account_rules_need_offlin
 }
 
 #[test]
-fn a_short_form_signature_is_valid_only_once_the_chain_enables_them_and_for_the_unaltered_record() {
+fn a_signature_over_an_epoch_records_digest_is_valid_only_once_enabled_and_if_nothing_is_altered() {
     use crate::sim::faults::ShortSigned::{Adoption, Altered, GasLimit};
     for (records, changes) in [
         (&[GasLimit][..], false),

@@ -9,7 +9,7 @@ use crate::{
 const HISTORIES: u64 = 80;
 
 #[test]
-fn under_random_faults_nodes_prune_only_blocks_that_full_copies_hold() {
+fn under_random_faults_nodes_prune_only_blocks_stored_by_the_nodes_that_keep_all_history() {
     let (runs, tally) = run_all(HISTORIES, budgets::random_budgets);
     println!("{tally:#?}");
     let wanted = [

@@ -214,7 +214,7 @@ fn invariants_hold_with_block_periods_slow_validators_random_faults_and_a_byzant
 }
 
 #[test]
-fn only_one_block_of_the_proposers_parts_is_executed_at_each_height() {
+fn at_most_one_block_that_the_proposer_streams_before_its_proposal_is_executed_per_height() {
     for seed in seeds(SEEDS) {
         match previews::run(seed) {
             Ok(useful_previews) => assert!(useful_previews > 0, "seed {seed}"),

@@ -3,7 +3,7 @@
 use crate::{quorum_loss::run_all, sim::members};
 
 #[test]
-fn a_member_whose_check_passes_has_a_voting_validator_and_a_spare_that_can_take_over() {
+fn an_organisation_that_passes_its_health_check_has_a_voting_validator_and_a_working_standby() {
     let (runs, tally) = run_all(60, members::random_outages);
     println!("{tally:?}");
     assert!(tally.get("spare took over") >= Some(&runs), "{tally:?}");
@@ -20,7 +20,7 @@ fn a_validator_that_was_replaced_during_an_outage_takes_its_seat_back_without_a_
 }
 
 #[test]
-fn a_successor_that_is_cut_off_is_replaced_by_a_connected_spare() {
+fn a_replacement_validator_that_loses_its_peers_is_itself_replaced_by_a_connected_standby() {
     let (runs, tally) = run_all(1, members::successor_cut_off);
     assert_eq!(tally.get("spare took over"), Some(&(3 * runs)), "{tally:?}");
 }
@@ -31,7 +31,7 @@ fn a_node_that_reaches_only_its_owners_validator_is_no_spare() {
 }
 
 #[test]
-fn a_validator_on_a_full_disk_is_named_and_replaced_whichever_write_fails() {
+fn a_validator_on_a_full_disk_is_reported_and_replaced_whichever_write_fails() {
     for has_room_to_start in [false, true] {
         let (runs, tally) = run_all(8, |seed| members::full_disk(seed, has_room_to_start));
         assert_eq!(tally.get("spare took over"), Some(&(2 * runs)), "{tally:?}");

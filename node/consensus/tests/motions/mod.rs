@@ -10,23 +10,23 @@ use crate::{
 };
 
 #[test]
-fn one_approval_from_each_owner_carries_a_motion_through_swaps_and_revocations() {
+fn owners_approve_a_proposal_only_once_although_validators_and_keys_change_during_the_vote() {
     let (runs, tally) = run_all(24, |seed| vote(seed, Ending::Carried));
     assert!(tally["records during votes"] >= 5 * runs, "{tally:?}");
 }
 
 #[test]
-fn a_withdrawal_becomes_final_although_revocations_compete_with_it() {
+fn withdrawing_a_governance_proposal_becomes_final_despite_competing_key_revocations() {
     run_all(12, |seed| vote(seed, Ending::Withdrawn));
 }
 
 #[test]
-fn a_leader_with_a_slow_clock_does_not_carry_an_expired_motion() {
+fn a_leader_with_a_slow_clock_cannot_enact_an_expired_governance_proposal() {
     run_all(6, |seed| vote(seed, Ending::Expired));
 }
 
 #[test]
-fn a_registry_can_use_approvals_only_for_their_motion_and_only_once() {
+fn a_registry_can_use_owner_approvals_only_for_the_proposal_they_approve_and_only_once() {
     let seeds = seeds(300);
     let mut carried_count = 0;
     for seed in &seeds {

@@ -6,7 +6,7 @@ use crate::{
 };
 
 #[test]
-fn a_stolen_authority_key_cannot_give_an_owner_a_second_seat_by_a_planned_record() {
+fn a_stolen_authority_key_cannot_give_an_organisation_a_second_validator_by_a_planned_change() {
     run_all(16, owners::annexed);
 }
 

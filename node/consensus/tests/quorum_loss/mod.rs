@@ -137,7 +137,7 @@ fn lost_quorums_recover_without_a_fork() {
 }
 
 #[test]
-fn a_partitioned_registry_cannot_make_a_healthy_chain_seal() {
+fn a_partitioned_registry_cannot_make_the_validators_of_a_healthy_chain_stop_voting() {
     let (_, tally) = run_all(SEEDS, cut_off_registry);
     println!("{tally:?}");
     assert!(!tally.contains_key("seal"), "{tally:?}");
@@ -145,7 +145,7 @@ fn a_partitioned_registry_cannot_make_a_healthy_chain_seal() {
 
 /// A start that no quorum has met recovers where the lease shows that its store is the newest, and only there.
 #[test]
-fn a_registry_with_the_lease_recovers_the_chain_only_from_the_newest_store() {
+fn a_registry_that_holds_the_lease_recovers_the_chain_only_if_its_database_is_the_newest() {
     for setup in [lost_with_the_registry, older_store_under_the_lease] {
         let (runs, tally) = run_all(LEASED, setup);
         println!("{tally:?}");
@@ -155,7 +155,7 @@ fn a_registry_with_the_lease_recovers_the_chain_only_from_the_newest_store() {
 
 /// A quorum comes back when members may have sealed: the recovery is given up, and a new number lets all vote again.
 #[test]
-fn sealed_validators_vote_again_after_a_recovery_is_abandoned() {
+fn validators_that_stopped_voting_for_a_recovery_vote_again_after_it_is_abandoned() {
     let healed = (0..20).filter(|seed| match run(back_before_the_seal(*seed)) {
         Ok(outcome) => outcome.tally.contains_key("given up and healed"),
         Err((violation, _)) => panic!("seed {seed}: {violation:?}"),
@@ -226,7 +226,7 @@ fn a_stolen_authority_key_cannot_prevent_a_recovery() {
 }
 
 #[test]
-fn with_offline_keys_validators_refuse_stop_directives_and_unappointed_takeovers() {
+fn with_offline_keys_validators_refuse_shutdown_orders_and_takeovers_by_an_unapproved_registry() {
     let (runs, tally) = run_all(THEFTS, thefts::intruded);
     assert_eq!(tally.get("recovery record"), Some(&runs), "{tally:?}");
     for what in ["refused: has_seat", "refused: not_appointed"] {
@@ -235,7 +235,7 @@ fn with_offline_keys_validators_refuse_stop_directives_and_unappointed_takeovers
 }
 
 #[test]
-fn an_appointed_registry_recovers_a_chain_sealed_with_a_stolen_authority_key() {
+fn a_newly_authorised_registry_recovers_a_chain_halted_with_a_stolen_authority_key() {
     let (runs, tally) = run_all(THEFTS, thefts::usurped);
     println!("{tally:?}");
     assert_eq!(tally.get("take-over"), Some(&runs), "{tally:?}");
@@ -250,7 +250,7 @@ fn a_node_that_reports_a_forged_epoch_record_does_not_mislead_the_registry() {
 }
 
 #[test]
-fn survivors_locked_on_a_record_signed_with_a_stolen_key_recover() {
+fn the_chain_recovers_when_surviving_validators_are_locked_on_an_epoch_change_by_a_stolen_key() {
     let (runs, tally) = run_all(THEFTS, thefts::locked);
     println!("{tally:?}");
     // Every run makes blocks again. In some the survivors fetch the block in time, or refuse the record's number.
@@ -259,7 +259,7 @@ fn survivors_locked_on_a_record_signed_with_a_stolen_key_recover() {
 }
 
 #[test]
-fn an_old_quorum_that_returns_after_a_forced_recovery_stops_with_a_conflict() {
+fn old_validators_that_return_after_a_forced_recovery_detect_the_conflicting_chain_and_stop() {
     let (runs, tally) = run_all(20, quorum_back_after_its_loss);
     assert_eq!(
         tally.get("conflict after force"),

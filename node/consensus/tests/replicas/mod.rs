@@ -40,7 +40,7 @@ fn covers(seeds: u64, wanted: &[&str], setup: impl Fn(u64) -> Setup + Sync) -> (
 }
 
 #[test]
-fn a_recovery_survives_a_failover_at_every_step() {
+fn a_recovery_from_quorum_loss_completes_despite_a_registry_failover_at_any_step() {
     let wanted = ["late directives", "outcome unknown", "write refused"];
     let (runs, tally) = covers(ALL_STEPS, &wanted, failovers::at_a_step);
     for (what, each) in [("failover", 1), ("recovery record", 1), ("take-over", 0)] {
@@ -96,7 +96,7 @@ fn restoring_etcd_from_a_snapshot_does_not_cause_a_second_recovery() {
 }
 
 #[test]
-fn the_next_active_replica_finishes_pending_removals_and_gives_those_nodes_no_seat() {
+fn after_a_registry_failover_node_removals_finish_and_those_nodes_do_not_become_validators() {
     let expected = [("late call: Remove", 1), ("node added", 2)];
     each_run_has(&expected, failovers::late_removal);
     let expected = [("late call: Erase", 1), ("recovery record", 1)];

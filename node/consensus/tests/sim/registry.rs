@@ -13,7 +13,7 @@ use axolotl_common::{
     registry_api::Heartbeat,
 };
 use axolotl_registry_core::{
-    ClusterRules, ControlStream, Core, CoreSettings, SentDirectives, Timings,
+    ClusterRules, ControlStream, CoreSettings, RegistryCore, SentDirectives, Timings,
     features::scaling::types::{LoadTarget, ObserverRules},
     plan::PlanAction,
     stored::{StoreContents, StoredGenesis},
@@ -85,10 +85,10 @@ pub(crate) fn settings(n: usize, trust: FaultModel, fleet: Option<Fleet>) -> Cor
                 .map(zone)
                 .collect(),
             observers: ObserverRules {
-                min: 0,
-                max: MAX_OBSERVERS,
-                target: Some(LoadTarget::ReadsPerSecond(READS_EACH)),
-                cool_down: COOL_DOWN,
+                min_observers: 0,
+                max_observers: MAX_OBSERVERS,
+                load_target: Some(LoadTarget::ReadsPerSecond(READS_EACH)),
+                scale_down_delay: COOL_DOWN,
             },
             ..ClusterRules::for_validators(n)
         },
@@ -116,7 +116,7 @@ pub(crate) struct Link {
 /// A process.
 #[derive(Debug)]
 pub(crate) struct Process {
-    pub(crate) core: Core,
+    pub(crate) core: RegistryCore,
     pub(crate) store: usize,
     pub(crate) life: u64,
     pub(crate) started: Micros,

@@ -18,7 +18,8 @@ fn without_heartbeats(mut setup: Setup) -> Setup {
 }
 
 #[test]
-fn a_stolen_authority_key_cannot_force_an_early_seal_unless_validators_have_exited() {
+fn a_stolen_authority_key_cannot_make_validators_stop_voting_early_unless_their_peers_have_exited()
+{
     holds(3, vetoes::two_silent);
     holds(3, vetoes::one_exit_one_silent);
     holds(3, vetoes::one_node_reset);
@@ -40,7 +41,7 @@ fn recovery_starts_before_the_usual_waiting_period_ends_if_the_lost_validators_w
 }
 
 #[test]
-fn crashed_validators_are_restarted_without_sealing_the_epoch() {
+fn crashed_validators_are_restarted_without_any_validator_stopping_voting_for_a_recovery() {
     let (_, tally) = run_all(5, vetoes::two_crash);
     assert_eq!(tally.get("seal"), None, "{tally:?}");
 }
@@ -62,7 +63,7 @@ fn the_long_idle_block_interval_delays_no_fork_upgrade_or_failure_detection() {
 }
 
 #[test]
-fn heartbeats_that_are_replayed_or_from_sealed_validators_do_not_block_a_recovery() {
+fn replayed_heartbeats_and_those_of_validators_that_stopped_voting_do_not_block_a_recovery() {
     holds(2, vetoes::replayed);
     holds(3, vetoes::one_sealed_two_back);
 }

@@ -57,7 +57,7 @@ impl PreviousRunState {
             .chain(last_seal.map(Some))
         {
             match record {
-                Some(record) => log_records.push(LogRecord::decode(&record.bytes)?),
+                Some(record) => log_records.push(LogRecord::decode(&record.payload)?),
                 None => log_holes.push(log_records.len()),
             }
         }
@@ -65,7 +65,7 @@ impl PreviousRunState {
         let stored_amnesia = read_amnesia(data_dir)?;
         let volume_unfitness = if !data_dir.log_matches_volume() {
             Some(UnfitToVoteReason::MissingLog)
-        } else if log.has_lost_kept() || stored_amnesia.is_none() {
+        } else if log.has_lost_pinned() || stored_amnesia.is_none() {
             // The node has lost either its seal (its promise to stop voting in an epoch) or the
             // file that lists which votes its log has lost. It cannot know where voting is safe.
             Some(UnfitToVoteReason::DamagedLog)
@@ -178,7 +178,7 @@ pub fn repair_from_log(chain: &Chain, consensus_dir: &Path) -> Result<(), Storag
         .filter(|record| {
             record.height >= first_repairable && damaged_heights.contains(&record.height)
         })
-        .filter_map(|record| LogRecord::decode(&record.bytes).ok())
+        .filter_map(|record| LogRecord::decode(&record.payload).ok())
         .collect();
     let epoch_records = activated_records(chain, first_repairable, &log)?;
 

@@ -7,7 +7,7 @@ use axolotl_chain::{StateUnavailable, StorageError};
 use axolotl_common::{Epoch, Hash, Height, recovery::RecordBaseConflict};
 use axolotl_consensus::{DecodeError, FatalError};
 use axolotl_ledger::{BlockError, ExecutionError, InvalidBlock, StateError, UnknownFork};
-use axolotl_storage::{data_dir::DataDirError, record_log::LogError};
+use axolotl_storage::{data_dir::DataDirError, record_log::RecordLogError};
 
 use super::promises::PromiseStoreError;
 
@@ -34,7 +34,7 @@ pub enum EngineError {
     DataDir(#[from] DataDirError),
     /// The consensus log cannot be read or written.
     #[error("consensus log: {0}")]
-    Log(#[from] LogError),
+    Log(#[from] RecordLogError),
     /// A record of the consensus log cannot be decoded.
     #[error("the consensus log cannot be read: {0}")]
     UndecodableLogRecord(#[from] DecodeError),

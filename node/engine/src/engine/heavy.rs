@@ -172,7 +172,7 @@ impl HeavyTransactionNotices {
         now: Now,
         txpool: &TxPool,
     ) -> Option<HeavyTransactionNotice> {
-        let set_aside_count = txpool.counters().set_aside.get();
+        let set_aside_count = txpool.counters().dropped_over_block_limits.get();
         let (last_sent_at, count_when_sent) = self.last_own_notice_time_and_tx_count;
         if set_aside_count == count_when_sent && now < last_sent_at + REPEAT_INTERVAL {
             return None;

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use axolotl_metrics::{CALL_BUCKETS, Catalog, spans::Spans};
+use axolotl_metrics::{CALL_BUCKETS, MetricCatalog, spans::SpanCollector};
 use prometheus_client::{
     encoding::EncodeLabelSet,
     metrics::{counter::Counter, family::Family, histogram::Histogram},
@@ -28,7 +28,7 @@ pub struct EngineMetrics {
     proposals_ahead_of_clock: Counter,
     finality_times: FinalityTimes,
     commit_meter: CommitMeter,
-    tracing_spans: Spans,
+    tracing_spans: SpanCollector,
 }
 
 fn duration_histogram() -> Histogram {
@@ -46,14 +46,14 @@ impl Default for EngineMetrics {
             proposals_ahead_of_clock: Counter::default(),
             finality_times: FinalityTimes::default(),
             commit_meter: CommitMeter::default(),
-            tracing_spans: Spans::default(),
+            tracing_spans: SpanCollector::default(),
         }
     }
 }
 
 impl EngineMetrics {
     /// Makes the engine record in `spans` when transactions are executed and committed.
-    pub fn with_spans(self, spans: Spans) -> Self {
+    pub fn with_spans(self, spans: SpanCollector) -> Self {
         Self {
             tracing_spans: spans,
             ..self
@@ -61,7 +61,7 @@ impl EngineMetrics {
     }
 
     /// Returns the tracing spans of transactions.
-    pub(super) fn spans(&self) -> &Spans {
+    pub(super) fn spans(&self) -> &SpanCollector {
         &self.tracing_spans
     }
 
@@ -115,7 +115,7 @@ impl EngineMetrics {
     }
 
     /// Declares and registers the metrics.
-    pub fn declare(&self, catalog: &mut Catalog<'_>) {
+    pub fn declare(&self, catalog: &mut MetricCatalog<'_>) {
         catalog.histogram(
             "axolotl_chain_job_seconds",
             &["job"],

@@ -64,7 +64,7 @@ use axolotl_consensus::{
     agent::{DirectiveAnswer, DirectiveError, DirectiveResendKind, UnfitToVoteReason},
     seats::SeatChangeObjection,
 };
-use axolotl_network::{MessageToken, Network, SyncBlock, limits::MAX_QUEUED_CONSENSUS_BYTES};
+use axolotl_network::{GossipMessageToken, Network, SyncBlock, limits::MAX_QUEUED_CONSENSUS_BYTES};
 use axolotl_storage::{ConsensusLog, DataDir};
 use axolotl_txpool::TxPool;
 use tokio::{
@@ -130,7 +130,7 @@ enum RunnerMessage {
     Message {
         from: PublicKey,
         bytes: Bytes,
-        token: MessageToken,
+        token: GossipMessageToken,
         /// Counts the bytes against the inbox's budget until the message is dropped.
         _inbox_reservation: InboxReservation,
     },
@@ -158,7 +158,7 @@ enum RunnerMessage {
     RecordGossiped {
         from: PublicKey,
         bytes: Bytes,
-        token: MessageToken,
+        token: GossipMessageToken,
         /// Counts the bytes against the inbox's budget until the message is dropped.
         _inbox_reservation: InboxReservation,
     },
@@ -435,8 +435,8 @@ impl Engine {
         &self,
         from: PublicKey,
         bytes: Bytes,
-        token: MessageToken,
-    ) -> Result<(), Box<MessageToken>> {
+        token: GossipMessageToken,
+    ) -> Result<(), Box<GossipMessageToken>> {
         let Some((permit, charge)) = self.reserve_inbox_room(&bytes) else {
             return Err(Box::new(token));
         };
@@ -561,8 +561,8 @@ impl Engine {
         &self,
         from: PublicKey,
         bytes: Bytes,
-        token: MessageToken,
-    ) -> Result<(), Box<MessageToken>> {
+        token: GossipMessageToken,
+    ) -> Result<(), Box<GossipMessageToken>> {
         let Some((permit, charge)) = self.reserve_inbox_room(&bytes) else {
             return Err(Box::new(token));
         };

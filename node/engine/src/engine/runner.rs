@@ -36,7 +36,7 @@ use axolotl_consensus::{
     seats::SeatChangeRules,
 };
 use axolotl_ledger::{base_fee::lowest_reachable, params::max_encoded_bytes};
-use axolotl_network::{MessageToken, Network, SyncBlock};
+use axolotl_network::{GossipMessageToken, Network, SyncBlock};
 use axolotl_storage::{ConsensusLog, DataDir};
 use axolotl_txpool::{PoolWork, TxPool};
 use tokio::{
@@ -155,7 +155,7 @@ impl EngineRunner {
         let agent_config = AgentConfig {
             identity,
             seat_change_rules: SeatChangeRules::from(&spec.genesis),
-            read_planned_record_from_block: axolotl_ledger::read_planned,
+            read_planned_record_from_block: axolotl_ledger::read_planned_record,
         };
         let consensus_config = ConsensusConfig {
             chain: spec.chain,
@@ -163,7 +163,7 @@ impl EngineRunner {
             volume: parts.volume,
             timing: timing.clone(),
             leader_terms: LeaderTerms::from(&spec.genesis),
-            max_block_bytes: max_encoded_bytes(spec.max_block_bytes as u64),
+            max_block_bytes: max_encoded_bytes(spec.initial_max_block_bytes as u64),
             incarnation: parts.incarnation,
             read_block_summary,
         };
@@ -465,7 +465,7 @@ impl EngineRunner {
             StartupAction::StoreBlock { proof, bytes } => WorkerJob::ApplyBlocks {
                 blocks: vec![SyncBlock {
                     records: Vec::new(),
-                    block: bytes.into(),
+                    encoded_block: bytes.into(),
                     proof,
                 }],
                 reply: oneshot::channel().0,
@@ -663,7 +663,7 @@ impl EngineRunner {
             }
         });
 
-        let backlog = self.txpool.stats().executable;
+        let backlog = self.txpool.stats().executable_count;
         self.feed(Input::Backlog(backlog)).await?;
 
         // Keep this order, because the worker thread may move the chain to a new epoch at any time.
@@ -728,7 +728,7 @@ impl EngineRunner {
         let peers = self.network.peers();
         let round_trips = peers
             .iter()
-            .filter(|peer| peer.connected)
+            .filter(|peer| peer.is_connected)
             .filter_map(|peer| Some((peer.key, peer.rtt?)))
             .collect();
         self.feed(Input::RoundTrips(round_trips)).await
@@ -767,8 +767,10 @@ impl EngineRunner {
             // The pause between two blocks is over. Consensus times the next block by whether
             // transactions are still arriving, so tell it when the last one came.
             if timer.kind == TimerKind::NextBlock {
-                self.feed(Input::TimeSinceLastTransaction(self.txpool.quiet()))
-                    .await?;
+                self.feed(Input::TimeSinceLastTransaction(
+                    self.txpool.time_since_last_executable(),
+                ))
+                .await?;
             }
             self.feed(Input::Timer(timer)).await?;
         }
@@ -947,7 +949,7 @@ impl EngineRunner {
         &mut self,
         from: PublicKey,
         bytes: &[u8],
-        token: MessageToken,
+        token: GossipMessageToken,
         turn: &mut MessageBatchResults,
     ) -> Result<(), EngineError> {
         // A preview (the leader's block, sent ahead of its proposal) and a notice about slow
@@ -1016,7 +1018,12 @@ impl EngineRunner {
         }
     }
 
-    fn on_heartbeat(&mut self, from: PublicKey, signed: SignedHeartbeat, token: MessageToken) {
+    fn on_heartbeat(
+        &mut self,
+        from: PublicKey,
+        signed: SignedHeartbeat,
+        token: GossipMessageToken,
+    ) {
         match self
             .validator
             .receive_heartbeat(elapsed_since(self.started_at), signed)
@@ -1036,7 +1043,7 @@ impl EngineRunner {
         &mut self,
         from: PublicKey,
         bytes: &[u8],
-        token: MessageToken,
+        token: GossipMessageToken,
         turn: &mut MessageBatchResults,
     ) {
         // The block size limit can change with the height, which is unknown until the message is
@@ -1104,7 +1111,12 @@ impl EngineRunner {
     /// Gossip itself does not relay messages of the direct topic, whose authors claim to reach
     /// every validator. A Byzantine author may not have done so, so this node relays such a message
     /// unless that is needless or can be deferred. See [`DeferredRelays`].
-    fn accept_and_relay_if_needed(&mut self, message: &Message, bytes: &[u8], token: MessageToken) {
+    fn accept_and_relay_if_needed(
+        &mut self,
+        message: &Message,
+        bytes: &[u8],
+        token: GossipMessageToken,
+    ) {
         let driver = self.validator.driver();
         let is_deferrable = self.network.is_short_and_direct(&token, bytes);
 

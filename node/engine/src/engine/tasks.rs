@@ -110,7 +110,7 @@ pub(super) async fn fetch(
             }
             Ok(Some(_)) => {
                 tracing::warn!(%peer, %block, "a peer sent a different block than requested");
-                network.report(peer, axolotl_network::Fault::Garbage);
+                network.report(peer, axolotl_network::PeerFault::Garbage);
             }
             Ok(None) => tracing::debug!(%peer, %block, "a peer does not have the block"),
             Err(error) => tracing::debug!(%peer, %block, %error, "a peer gave no block"),

@@ -34,8 +34,8 @@ use axolotl_consensus::{
     timestamps::{self, CLOCK_AHEAD_MAX_S},
 };
 use axolotl_ledger::{
-    BlockAttributes, ExecutedBlock, ExecutionError, FlatState, Role, StateError, TimeLimit, Tx,
-    Unlimited, next_base_fee, peek_header, permissions::PERMISSIONS_ADDRESS,
+    AccountRole, BlockAttributes, ExecutedBlock, ExecutionError, FlatState, NoTimeLimit,
+    StateError, TimeLimit, Tx, next_base_fee, peek_header, permissions::PERMISSIONS_ADDRESS,
 };
 use axolotl_metrics::spans::BlockTimes;
 use axolotl_network::SyncBlock;
@@ -407,8 +407,8 @@ impl BlockWorker {
         // delay that change.
         let may_be_heavy = allows_heavy && record.is_none() && successor.is_none();
         let attributes = BlockAttributes {
-            timestamp,
-            builder: self.key,
+            timestamp_secs: timestamp,
+            builder_key: self.key,
             requests: record.into_iter().map(Into::into).collect(),
         };
 
@@ -439,14 +439,14 @@ impl BlockWorker {
             Err(error) => return Err(EngineError::InvalidOwnBlock(error)),
         };
         if let Some(successor) = &successor {
-            built = built.naming(successor);
+            built = built.with_successor(successor);
         }
 
         let output = WorkerOutput::Built {
             height,
             round,
             block: Hash(built.hash.0),
-            block_bytes: built.bytes.clone().0,
+            block_bytes: built.encoded_block.clone().0,
             transaction_count: built.block.transactions.len(),
             gas_used: built.block.header.gas_used,
         };
@@ -518,8 +518,8 @@ impl BlockWorker {
 
         let started_at = Instant::now();
         let attributes = BlockAttributes {
-            timestamp: block.timestamp,
-            builder,
+            timestamp_secs: block.timestamp,
+            builder_key: builder,
             requests: Vec::new(),
         };
         let outcome =
@@ -585,7 +585,7 @@ impl BlockWorker {
         let cached = self
             .execution_cache
             .get(&B256::from(block.0))
-            .filter(|cached| cached.executed.bytes[..] == *bytes);
+            .filter(|cached| cached.executed.encoded_block[..] == *bytes);
 
         let verdict = if let Some(cached) = cached {
             self.verdict_on_valid_block(&cached.executed, limit)
@@ -657,9 +657,9 @@ impl BlockWorker {
         }
 
         let times = BlockTimes {
-            began: started_at,
-            executed: Instant::now(),
-            is_own,
+            started_at,
+            executed_at: Instant::now(),
+            is_built_locally: is_own,
         };
         self.execution_cache
             .insert(executed.hash, CachedExecution { executed, times });
@@ -745,7 +745,7 @@ impl BlockWorker {
     ) -> Result<(ExecutedBlock, Option<BlockTimes>), ExecutionRefusal> {
         match self.take_cached(block) {
             Some(CachedExecution { executed, times }) => Ok((executed, Some(times))),
-            None => Ok((self.execute_on_tip(bytes, &Unlimited)?, None)),
+            None => Ok((self.execute_on_tip(bytes, &NoTimeLimit)?, None)),
         }
     }
 
@@ -810,7 +810,7 @@ impl BlockWorker {
         self.publish(&transactions, true)?;
 
         if let Some(times) = times {
-            self.metrics.record_commit(times.began);
+            self.metrics.record_commit(times.started_at);
         }
         let hashes = transactions.iter().map(|tx| tx.hash().0);
         self.metrics.spans().committed(hashes, times, started_at);
@@ -868,7 +868,7 @@ impl BlockWorker {
         // longer send transactions can still have some in the txpool.
         let current_roles_hash = roles_hash(&params, &*state);
         if current_roles_hash != self.last_checked_account_roles_hash {
-            self.txpool.on_jump(&read_sender, base_fee);
+            self.txpool.refresh_all_senders(&read_sender, base_fee);
             self.last_checked_account_roles_hash = current_roles_hash;
         }
         Ok(())
@@ -903,7 +903,7 @@ pub(crate) fn sender_state(
         Ok::<_, StateError>(SenderState {
             nonce: account.nonce,
             balance: account.balance,
-            role: Role::of(params, state, address)?,
+            role: AccountRole::of(params, state, address)?,
         })
     };
     read().unwrap_or_else(|error| {

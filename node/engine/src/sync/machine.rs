@@ -26,7 +26,7 @@ use std::{
 
 use axolotl_common::{Height, Origin, PublicKey};
 use axolotl_ledger::peek_header;
-use axolotl_network::{Fault, SyncBlock, limits::MAX_SYNC_RESPONSE_BYTES, speed::MinSpeed};
+use axolotl_network::{PeerFault, SyncBlock, limits::MAX_SYNC_RESPONSE_BYTES, speed::MinSpeed};
 
 use super::{
     state_sync::{StateSyncOutcome, SyncMode, SyncRole},
@@ -143,7 +143,7 @@ pub(crate) enum SyncAction {
     /// sync has ended.
     StartStateSync(Vec<PublicKey>),
     /// Report a peer's fault to the network, which may ban the peer.
-    ChargePeer(PublicKey, Fault),
+    ChargePeer(PublicKey, PeerFault),
     /// Ask a peer for its status.
     RequestStatus(PublicKey),
 }
@@ -594,7 +594,7 @@ impl SyncMachine {
             if let Some(peer) = self.peers.get_mut(&sender) {
                 peer.reported_height = peer.reported_height.min(first_height - 1);
             }
-            actions.push(SyncAction::ChargePeer(sender, Fault::Unanswered));
+            actions.push(SyncAction::ChargePeer(sender, PeerFault::Unanswered));
             self.back_off(now, &sender);
             return;
         }
@@ -604,7 +604,7 @@ impl SyncMachine {
         let has_too_many_blocks = block_count > last_requested - first_height + 1;
         let heights = blocks.iter().map(|block| block.height().0);
         if has_too_many_blocks || !heights.eq(first_height..first_height + block_count) {
-            actions.push(SyncAction::ChargePeer(sender, Fault::InvalidBlock));
+            actions.push(SyncAction::ChargePeer(sender, PeerFault::InvalidBlock));
             self.back_off(now, &sender);
             return;
         }
@@ -680,7 +680,7 @@ impl SyncMachine {
         };
 
         if has_invalid_block {
-            actions.push(SyncAction::ChargePeer(sender, Fault::InvalidBlock));
+            actions.push(SyncAction::ChargePeer(sender, PeerFault::InvalidBlock));
             self.back_off(now, &sender);
 
             // Discard the other buffered blocks from this peer, which are not worth verifying.
@@ -1153,7 +1153,7 @@ fn total_bytes(blocks: &[SyncBlock]) -> usize {
 fn total_gas(blocks: &[SyncBlock]) -> u64 {
     blocks
         .iter()
-        .filter_map(|fetched| peek_header(&fetched.block).ok())
+        .filter_map(|fetched| peek_header(&fetched.encoded_block).ok())
         .fold(0, |gas, header| gas.saturating_add(header.gas_used))
 }
 

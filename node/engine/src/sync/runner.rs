@@ -13,7 +13,7 @@ use axolotl_chain::{ImportRejection, StateSyncPriority};
 use axolotl_common::{Height, PublicKey};
 use axolotl_ledger::snapshot::Progress;
 use axolotl_network::{
-    BlocksReply, SyncBlock,
+    SyncBlock, SyncReplyChannel,
     limits::{MAX_SYNC_BLOCKS, SYNC_ANSWER_TARGET_BYTES},
     speed::{ByteCounter, MinSpeed},
 };
@@ -198,7 +198,7 @@ impl SyncHandle {
         first: Height,
         count: u32,
         accepts_unverified: bool,
-        reply: BlocksReply,
+        reply: SyncReplyChannel,
     ) {
         let count = (count as usize).min(MAX_SYNC_BLOCKS);
         self.spawn_answer(StateSyncPriority::Other, move |source| {
@@ -214,7 +214,7 @@ impl SyncHandle {
     /// Answers a peer's request for the receipts of blocks, or declines it like
     /// [`Self::serve_blocks`]. The answer ends when it is full, or before the first block whose
     /// receipts this node lacks.
-    pub fn serve_receipts(&self, first: Height, count: u32, reply: BlocksReply) {
+    pub fn serve_receipts(&self, first: Height, count: u32, reply: SyncReplyChannel) {
         self.spawn_answer(StateSyncPriority::Other, move |source| {
             let mut answer = Vec::new();
             let mut answer_bytes = 0;
@@ -242,7 +242,7 @@ impl SyncHandle {
 
     /// Answers a peer's state sync request, or declines it like [`Self::serve_blocks`]. Approved
     /// peers have additional capacity reserved for them.
-    pub fn serve_snapshot(&self, peer: &PublicKey, request: Bytes, reply: BlocksReply) {
+    pub fn serve_snapshot(&self, peer: &PublicKey, request: Bytes, reply: SyncReplyChannel) {
         let requester = if self.approved_peers.borrow().contains(peer) {
             StateSyncPriority::Approved
         } else {

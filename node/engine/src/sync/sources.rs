@@ -8,8 +8,8 @@ use std::{collections::BTreeMap, fmt, pin::Pin, sync::Arc, time::Duration};
 use alloy_primitives::Bytes;
 use axolotl_common::{BlockRanges, Epoch, Height, PublicKey};
 use axolotl_network::{
-    Fault, Network, RequestError, SyncBlock,
-    speed::{ByteCounter, MinSpeed, TooSlow},
+    Network, PeerFault, RequestError, SyncBlock,
+    speed::{ByteCounter, MinSpeed, TransferTooSlow},
 };
 use tokio::sync::watch;
 
@@ -64,7 +64,7 @@ pub trait ChainDataSource: fmt::Display + Send + Sync {
     }
 
     /// Reports a wrong answer, which may get the source banned.
-    fn charge(&self, _fault: Fault) {}
+    fn charge(&self, _fault: PeerFault) {}
 
     /// Returns the counter of the bytes that arrive from the source, if they are counted.
     fn received_bytes(&self) -> Option<&ByteCounter> {
@@ -81,7 +81,7 @@ pub async fn require_speed<T>(
     source: &dyn ChainDataSource,
     speed: MinSpeed,
     requests: impl Future<Output = T>,
-) -> Result<T, TooSlow> {
+) -> Result<T, TransferTooSlow> {
     match source.received_bytes() {
         Some(counter) => speed.enforce(counter, requests).await,
         None => Ok(requests.await),
@@ -163,11 +163,11 @@ impl ChainDataSources {
         let blocks_from = |oldest: Height| BlockRanges::of(oldest, Height(u64::MAX));
 
         let mut offers = Vec::new();
-        for peer in peers.iter().filter(|peer| peer.connected) {
+        for peer in peers.iter().filter(|peer| peer.is_connected) {
             if let Some(status) = &peer.status {
                 offers.push(SourceWithBlocks {
                     source: self.peer(peer.key),
-                    held_blocks: blocks_from(status.oldest),
+                    held_blocks: blocks_from(status.oldest_height),
                 });
             }
         }
@@ -225,8 +225,11 @@ impl ChainDataSources {
         }
 
         let mut peer_changes = self.network.watch_peers();
-        let connection = peer_changes
-            .wait_for(|peers| peers.iter().any(|peer| peer.connected && peer.key == key));
+        let connection = peer_changes.wait_for(|peers| {
+            peers
+                .iter()
+                .any(|peer| peer.is_connected && peer.key == key)
+        });
         connection.await.is_ok()
     }
 }
@@ -277,7 +280,7 @@ impl ChainDataSource for PeerSource {
         into_source_future(async { self.network.request_status(self.key).await.map(drop) })
     }
 
-    fn charge(&self, fault: Fault) {
+    fn charge(&self, fault: PeerFault) {
         self.network.report(self.key, fault);
     }
 

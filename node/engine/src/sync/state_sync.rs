@@ -32,12 +32,12 @@ use axolotl_chain::{
 use axolotl_common::{Epoch, Height, Origin, PublicKey};
 use axolotl_ledger::{
     read_header,
-    snapshot::{PartCheck, Progress, VerifiedPart},
+    snapshot::{Progress, StatePartCheck, VerifiedStatePart},
 };
 use axolotl_network::{
-    Fault,
+    PeerFault,
     limits::MAX_SYNC_BLOCKS,
-    speed::{MinSpeed, TooSlow},
+    speed::{MinSpeed, TransferTooSlow},
 };
 use borsh::BorshDeserialize;
 use tokio::{
@@ -145,7 +145,7 @@ enum StateSyncAttemptError {
     /// This node is shutting down.
     ShuttingDown,
     /// The peer sends the state too slowly.
-    PeerTooSlow(TooSlow),
+    PeerTooSlow(TransferTooSlow),
     /// An answer does not decode, or is of the wrong kind.
     MalformedAnswer,
     /// An answer failed verification, or this node's disk failed.
@@ -189,8 +189,8 @@ impl From<StateSyncFault> for StateSyncAttemptError {
     }
 }
 
-impl From<TooSlow> for StateSyncAttemptError {
-    fn from(error: TooSlow) -> Self {
+impl From<TransferTooSlow> for StateSyncAttemptError {
+    fn from(error: TransferTooSlow) -> Self {
         Self::PeerTooSlow(error)
     }
 }
@@ -275,8 +275,8 @@ impl StateSyncer {
                     tracing::info!(
                         peer = %session.source,
                         %height,
-                        accounts = downloaded.accounts,
-                        slots = downloaded.slots,
+                        accounts = downloaded.received_accounts,
+                        slots = downloaded.received_slots,
                         seconds,
                         "state sync from the peer finished"
                     );
@@ -290,7 +290,7 @@ impl StateSyncer {
                         "state sync from a peer failed: {failure}"
                     );
                     if failure.is_wrong_answer() {
-                        session.source.charge(Fault::InvalidBlock);
+                        session.source.charge(PeerFault::InvalidBlock);
                     }
                     if failure.deserves_backoff() {
                         outcome.failed_peers.push(peer);
@@ -410,7 +410,9 @@ impl StateSyncer {
             // The peer has pruned the block, so there is nothing to compare.
             return Ok(());
         };
-        if !TrustedBlockDescendant::new(own_height, own_head.hash).ends_with(&peer_block.block) {
+        if !TrustedBlockDescendant::new(own_height, own_head.hash)
+            .ends_with(&peer_block.encoded_block)
+        {
             return Err(StateSyncFault::ConflictingBlock(own_height).into());
         }
         Ok(())
@@ -467,7 +469,9 @@ impl StateSyncer {
             }
 
             let extended = tokio::task::spawn_blocking(move || {
-                let is_unbroken = blocks.iter().all(|block| lineage.follow(&block.block));
+                let is_unbroken = blocks
+                    .iter()
+                    .all(|block| lineage.follow(&block.encoded_block));
                 is_unbroken.then_some(lineage)
             });
             lineage =
@@ -612,13 +616,13 @@ impl PeerSpeedMonitor {
     }
 
     /// Fails if the peer is too slow.
-    fn check(&mut self, session: &StateSyncSession) -> Result<(), TooSlow> {
+    fn check(&mut self, session: &StateSyncSession) -> Result<(), TransferTooSlow> {
         self.check_at(Instant::now(), session.received_bytes())
     }
 
     /// Fails if a period has ended in which the peer sent too little. If a period has ended, starts
     /// the next one. `total_bytes` is all that the session has received.
-    fn check_at(&mut self, now: Instant, total_bytes: u64) -> Result<(), TooSlow> {
+    fn check_at(&mut self, now: Instant, total_bytes: u64) -> Result<(), TransferTooSlow> {
         if now.saturating_duration_since(self.period_started_at) < self.min_speed.period() {
             return Ok(());
         }
@@ -706,8 +710,8 @@ async fn keep_state_served(session: &StateSyncSession, served_height: Height) ->
 async fn fetch_part(
     session: StateSyncSession,
     served_height: Height,
-    check: PartCheck,
-) -> Result<VerifiedPart, StateSyncAttemptError> {
+    check: StatePartCheck,
+) -> Result<VerifiedStatePart, StateSyncAttemptError> {
     let request = SnapshotRequest::Part {
         target_height: served_height,
         part: check.request().clone(),

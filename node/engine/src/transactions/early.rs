@@ -61,7 +61,7 @@ fn is_worth_retrying(refusal: &TxPoolError) -> bool {
         TxPoolError::Full | TxPoolError::SenderLimit(_) => false,
         // The minimum fee is a chain parameter, which the next block may lower.
         TxPoolError::Underpriced { .. } => true,
-        other => other.may_pass(),
+        other => other.is_retryable(),
     }
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use alloy_primitives::{Bytes, keccak256};
 use alloy_rlp::{RlpDecodable, RlpEncodable};
 use axolotl_common::{PublicKey, limits::MAX_MAX_TRANSACTION_BYTES};
-use axolotl_network::{BlocksReply, Fault};
+use axolotl_network::{PeerFault, SyncReplyChannel};
 use axolotl_txpool::DropReason;
 use tokio::time::{error::Elapsed, timeout};
 
@@ -65,7 +65,7 @@ pub enum PoolSyncError {
 }
 
 /// Answers a peer's request for a page. A malformed request gets an empty answer.
-pub fn serve(handle: &TransactionGossip, request: &[u8], reply: BlocksReply) {
+pub fn serve(handle: &TransactionGossip, request: &[u8], reply: SyncReplyChannel) {
     let page = alloy_rlp::decode_exact(request)
         .ok()
         .map(|cursor| page_at(handle, cursor));
@@ -119,7 +119,7 @@ pub async fn fetch_pool(
     let result = timeout(POOL_TIMEOUT, all_pages).await?;
 
     if matches!(result, Err(PoolSyncError::Malformed)) {
-        handle.network.report(peer, Fault::InvalidMessage);
+        handle.network.report(peer, PeerFault::InvalidMessage);
     }
     result
 }

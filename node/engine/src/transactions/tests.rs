@@ -20,28 +20,28 @@ async fn start(directory: &std::path::Path) -> (TransactionGossip, TransactionTa
     let config = NetworkConfig {
         key: KeyPair::from_seed(&[1; 32]),
         chain: chain.spec().chain,
-        listen: "127.0.0.1:0".parse().unwrap(),
-        advertise: Vec::new(),
-        max_block_bytes: chain.spec().max_block_bytes,
-        book: None,
-        agent: String::new(),
+        listen_address: "127.0.0.1:0".parse().unwrap(),
+        advertised_addresses: Vec::new(),
+        max_block_bytes: chain.spec().initial_max_block_bytes,
+        peer_book_path: None,
+        agent_version: String::new(),
     };
     let status = PeerStatus {
         chain: chain.spec().chain,
         height: Height(0),
-        head: Hash([0; 32]),
+        head_hash: Hash([0; 32]),
         epoch: Epoch(0),
-        oldest: Height(0),
-        sealed: None,
-        unfit: false,
+        oldest_height: Height(0),
+        sealed_epoch: None,
+        is_unfit: false,
         version: String::new(),
-        highest_vote_of_you: None,
-        seal_of_you: None,
+        receiver_highest_vote: None,
+        receiver_seal: None,
     };
     let status = Arc::new(move |_: &PublicKey| status.clone());
     let started = Network::start(config, status, &mut Default::default()).await;
     let (network, _events, _task) = started.unwrap();
-    new(chain, txpool, network, Spans::default())
+    new(chain, txpool, network, SpanCollector::default())
 }
 
 #[tokio::test]
@@ -172,9 +172,9 @@ fn after_a_restart_saved_transactions_return_to_the_pool_only_once_they_are_vali
     let kept = [
         &mined, &ahead, &good, &heavy, &unfunded, &cheap, &replaced, &dearer, &aside,
     ];
-    let recovered = Recovered {
+    let recovered = RecoveredJournal {
         transactions: kept.map(Arc::clone).to_vec(),
-        ..Recovered::default()
+        ..RecoveredJournal::default()
     };
     let mut readmission = TxJournalReadmission::begin(&chain, &txpool, recovered);
     let in_pool = |tx: &Tx| txpool.contains(&tx.hash());

@@ -31,16 +31,16 @@ use revm::{
 };
 
 use super::{
-    ExecutionError, Unlimited,
+    ExecutionError, NoTimeLimit,
     blocks::header_after,
     database::BlockState,
     deadline::Evm,
     evm::{EvmRejection, begin_transaction, block_env, cfg, evm, refusal},
-    schedules::Schedules,
+    schedules::ChainSchedules,
 };
 use crate::{
     genesis::ChainSpec,
-    permissions::Role,
+    permissions::AccountRole,
     state::{FlatState, StateError},
     transaction::{Transaction, TransactionError},
 };
@@ -57,7 +57,7 @@ const PAYLOAD_OFFSET: u64 = 6 * 32;
 
 /// What the rules say about a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RuleCheck {
+pub struct AccountRulesCheck {
     /// Gas that the call has used.
     pub gas_used: u64,
     /// The error, if the transaction is refused.
@@ -66,10 +66,10 @@ pub struct RuleCheck {
 
 /// Returns the contract that must allow the transactions of a sender with this role.
 /// Administrators are exempt, so that they can repair a rule that refuses everyone.
-pub(super) fn contract_for(params: &ChainParams, role: Role) -> Option<Address> {
+pub(super) fn contract_for(params: &ChainParams, role: AccountRole) -> Option<Address> {
     let contract = params
         .account_rules
-        .filter(|_| role < Role::Administrator)?;
+        .filter(|_| role < AccountRole::Administrator)?;
     Some(Address::from(contract.0))
 }
 
@@ -85,20 +85,25 @@ pub fn check_account_rules(
     state: &dyn FlatState,
     tx: &Transaction,
     now_s: u64,
-) -> Result<Option<RuleCheck>, ExecutionError> {
-    let schedules = Schedules::read(spec, state)?;
+) -> Result<Option<AccountRulesCheck>, ExecutionError> {
+    let schedules = ChainSchedules::read(spec, state)?;
     let timestamp = now_s.max(parent.timestamp);
     let unknown_builder = PublicKey([0; 32]);
     let header = header_after(&schedules, parent, parent_hash, timestamp, &unknown_builder)?;
 
     let rules = schedules.rules_of(spec, &header)?;
-    let role = Role::of(&rules.params, state, tx.sender())?;
+    let role = AccountRole::of(&rules.params, state, tx.sender())?;
     let Some(contract) = contract_for(&rules.params, role) else {
         return Ok(None);
     };
 
     let database = BlockState::new(state);
-    let mut evm = evm(cfg(spec, &rules), block_env(&header), database, &Unlimited);
+    let mut evm = evm(
+        cfg(spec, &rules),
+        block_env(&header),
+        database,
+        &NoTimeLimit,
+    );
     match call(&mut evm, contract, tx) {
         Ok(check) => Ok(Some(check)),
         Err(EvmRejection::State(error)) => Err(error.into()),
@@ -114,7 +119,7 @@ pub(super) fn call(
     evm: &mut Evm<'_>,
     contract: Address,
     tx: &Transaction,
-) -> Result<RuleCheck, EvmRejection> {
+) -> Result<AccountRulesCheck, EvmRejection> {
     begin_transaction(evm);
     evm.ctx.tx = TxEnv {
         caller: Address::ZERO,
@@ -127,7 +132,7 @@ pub(super) fn call(
     // Without `load_accounts`, precompiles would be warm only after an earlier transaction. A
     // builder that has tried a transaction and left it out would then count a different amount of
     // gas than the validators.
-    let mut handler = StaticCall(PhantomData);
+    let mut handler = StaticCallHandler(PhantomData);
     let outcome = handler
         .load_accounts(evm)
         .and_then(|()| handler.run_system_call(evm));
@@ -141,7 +146,7 @@ pub(super) fn call(
         ExecutionResult::Success { output, .. } if output.data()[..] == B256::with_last_byte(1)[..]
     );
     let sender = tx.sender();
-    Ok(RuleCheck {
+    Ok(AccountRulesCheck {
         gas_used: result.gas().total_gas_spent(),
         verdict: is_allowed
             .then_some(())
@@ -167,16 +172,16 @@ fn call_data(tx: &Transaction) -> Bytes {
     data.extend(words.iter().flatten());
     data.extend_from_slice(payload);
 
-    // The ABI pads `bytes` to whole words.
+    // The ABI pads `payload` to whole words.
     let padding_bytes = payload.len().next_multiple_of(32) - payload.len();
     data.resize(data.len() + padding_bytes, 0);
     data.into()
 }
 
 /// revm's mainnet handler, except that the outermost call is static.
-struct StaticCall<'a>(PhantomData<Evm<'a>>);
+struct StaticCallHandler<'a>(PhantomData<Evm<'a>>);
 
-impl<'a> Handler for StaticCall<'a> {
+impl<'a> Handler for StaticCallHandler<'a> {
     type Evm = Evm<'a>;
     type Error = EVMError<StateError>;
     type HaltReason = HaltReason;

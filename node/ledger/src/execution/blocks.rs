@@ -13,14 +13,14 @@ use axolotl_cores::Cores;
 pub(super) use self::run::begin_block;
 use self::{
     partial::PartialBlock,
-    run::{FinishedRun, Inclusion, Run, SuspendedRun},
+    run::{BlockExecution, FinishedExecution, SuspendedExecution, TransactionInclusion},
 };
 use super::{
-    BlockAttributes, ExecutedBlock, ExecutionError, InvalidBlock, SkipReason, TxSource,
+    BlockAttributes, ExecutedBlock, ExecutionError, InvalidBlock, SenderSkipReason, TxSource,
     deadline::TimeLimit,
     evm::EvmRejection,
-    records::{Governance, select_requests},
-    schedules::{Schedules, SystemWrite},
+    records::{BlockMembership, select_requests},
+    schedules::{ChainSchedules, SystemAccountWrite},
 };
 use crate::{
     base_fee::next_base_fee,
@@ -54,18 +54,18 @@ pub fn build_block(
     parent: &Header,
     parent_hash: B256,
     state: &dyn FlatState,
-    governance: Governance<'_>,
+    governance: BlockMembership<'_>,
     attributes: BlockAttributes,
     txs: &mut dyn TxSource,
     limit: &dyn TimeLimit,
     cores: Cores,
 ) -> Result<ExecutedBlock, ExecutionError> {
     let BlockAttributes {
-        timestamp,
-        builder,
+        timestamp_secs: timestamp,
+        builder_key: builder,
         requests,
     } = attributes;
-    let schedules = Schedules::read(spec, state)?;
+    let schedules = ChainSchedules::read(spec, state)?;
     let mut header = header_after(&schedules, parent, parent_hash, timestamp, &builder)?;
     let rules = schedules.rules_of(spec, &header)?;
 
@@ -79,7 +79,7 @@ pub fn build_block(
         });
 
     let mut remaining_bytes = max_transactions_bytes(&rules.params);
-    let mut run = Run::start(spec, (&header, rules), state, limit)?;
+    let mut run = BlockExecution::start(spec, (&header, rules), state, limit)?;
     run.reserve_for_building(spec);
     header.requests_hash = Some(requests_hash(&requests));
     let mut draft = Block::new(header, Vec::new(), requests);
@@ -89,26 +89,26 @@ pub fn build_block(
 
         let tx_bytes = tx.encoded_len();
         if tx_bytes > remaining_bytes {
-            txs.skip_sender(&tx, &SkipReason::Bytes);
+            txs.skip_sender(&tx, &SenderSkipReason::Bytes);
             continue;
         }
         if tx.gas_limit() > run.gas_left() {
-            txs.skip_sender(&tx, &SkipReason::Gas);
+            txs.skip_sender(&tx, &SenderSkipReason::Gas);
             continue;
         }
 
         match run.transact(&tx) {
-            Ok(Inclusion::Included) => {
+            Ok(TransactionInclusion::Included) => {
                 remaining_bytes -= tx_bytes;
                 draft.transactions.push(tx);
                 txs.included(&draft);
             }
             // These logs would not even fit into an empty block.
-            Ok(Inclusion::LogsDoNotFit { bytes, limit }) if bytes > limit => {
+            Ok(TransactionInclusion::LogsDoNotFit { bytes, limit }) if bytes > limit => {
                 txs.discard(&tx, &TransactionError::LogsTooLong { bytes, limit });
             }
-            Ok(Inclusion::LogsDoNotFit { .. }) => {
-                txs.skip_sender(&tx, &SkipReason::Logs);
+            Ok(TransactionInclusion::LogsDoNotFit { .. }) => {
+                txs.skip_sender(&tx, &SenderSkipReason::Logs);
             }
             Err(EvmRejection::Transaction(why)) if why.is_final() => txs.discard(&tx, &why),
             // If the transaction stayed in the txpool, every block would pay to check it again.
@@ -117,7 +117,9 @@ pub fn build_block(
             )) => {
                 txs.discard(&tx, &why);
             }
-            Err(EvmRejection::Transaction(why)) => txs.skip_sender(&tx, &SkipReason::Invalid(why)),
+            Err(EvmRejection::Transaction(why)) => {
+                txs.skip_sender(&tx, &SenderSkipReason::Invalid(why))
+            }
             Err(EvmRejection::State(error)) => return Err(error.into()),
             Err(EvmRejection::Interrupted) => txs.interrupted(&tx),
         }
@@ -141,7 +143,7 @@ pub fn execute_block(
     parent: &Header,
     parent_hash: B256,
     state: &dyn FlatState,
-    governance: Governance<'_>,
+    governance: BlockMembership<'_>,
     block: Block,
     limit: &dyn TimeLimit,
     cores: Cores,
@@ -155,7 +157,7 @@ pub fn execute_block(
 
 /// Returns the header of the block after `parent`, without the fields that depend on its contents.
 pub(super) fn header_after(
-    schedules: &Schedules,
+    schedules: &ChainSchedules,
     parent: &Header,
     parent_hash: B256,
     timestamp: u64,
@@ -231,12 +233,12 @@ fn compare_headers(found: &Header, expected: &Header) -> Result<(), InvalidBlock
 /// record causes.
 fn finish(
     draft: Block,
-    run: SuspendedRun,
+    run: SuspendedExecution,
     state: &dyn FlatState,
-    writes: Vec<SystemWrite>,
+    writes: Vec<SystemAccountWrite>,
     cores: Cores,
 ) -> Result<ExecutedBlock, ExecutionError> {
-    let FinishedRun {
+    let FinishedExecution {
         state: block_state,
         gas_used,
         receipts,
@@ -277,10 +279,10 @@ fn finish(
     let block = Block::new(header, transactions, draft.requests);
     Ok(ExecutedBlock {
         hash: block.hash(),
-        bytes: block.encode().into(),
+        encoded_block: block.encode().into(),
         block,
         receipts,
-        diff,
-        reverse,
+        state_diff: diff,
+        reverse_diff: reverse,
     })
 }

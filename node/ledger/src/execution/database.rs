@@ -38,43 +38,43 @@ impl DBErrorMarker for StateError {}
 /// again, and since EIP-6780 only an account that was created in the same transaction is destroyed.
 /// So the stored slots of an account are never wiped, only set one by one.
 pub(super) struct BlockState<'a> {
-    base: &'a dyn FlatState,
+    base_state: &'a dyn FlatState,
     accounts: AddressMap<CachedAccount>,
     /// Code that is not in the base, or may not be.
-    code: B256Map<Bytecode>,
-    loaded: LoadedCode,
+    new_code: B256Map<Bytecode>,
+    loaded_code: LoadedCodeCache,
 }
 
 /// What a [`BlockState`] has read and changed, without its borrow of the base.
 pub(super) struct DetachedBlockState {
     accounts: AddressMap<CachedAccount>,
-    code: B256Map<Bytecode>,
-    loaded: LoadedCode,
+    new_code: B256Map<Bytecode>,
+    loaded_code: LoadedCodeCache,
 }
 
 impl DetachedBlockState {
     /// Continues on `base`, which must be the same state as before.
     pub(super) fn attach(self, base: &dyn FlatState) -> BlockState<'_> {
         BlockState {
-            base,
+            base_state: base,
             accounts: self.accounts,
-            code: self.code,
-            loaded: self.loaded,
+            new_code: self.new_code,
+            loaded_code: self.loaded_code,
         }
     }
 }
 
 /// Code that was read from the base, and analysed.
 #[derive(Default)]
-struct LoadedCode {
+struct LoadedCodeCache {
     /// Each code, with the number of the last transaction that used it.
     by_hash: B256Map<(Bytecode, u64)>,
     cached_bytes: usize,
     /// The sequence number of the current transaction.
-    transaction_number: u64,
+    current_transaction_number: u64,
     /// Bytes of code that the current transaction has used. Cache hits count too, so that the
     /// number is the same on every node.
-    transaction_bytes: usize,
+    current_transaction_code_bytes: usize,
     /// Whether the current transaction has used a contract that is larger than Ethereum allows.
     has_oversized_contract: bool,
 }
@@ -82,46 +82,46 @@ struct LoadedCode {
 /// An account that was read.
 struct CachedAccount {
     /// The hash of the address, under which the state stores the account.
-    key: B256,
+    hashed_address: B256,
     /// The account in the base state.
-    before: Option<Account>,
+    original: Option<Account>,
     /// The current account.
-    info: Option<AccountInfo>,
+    current: Option<AccountInfo>,
     /// Slots that were read or written.
-    storage: HashMap<U256, Slot>,
+    storage: HashMap<U256, CachedSlot>,
     /// If set, slots that are not in `storage` are zero, whatever the base says.
     is_storage_cleared: bool,
 }
 
 /// A storage slot that was read or written.
-struct Slot {
-    before: U256,
+struct CachedSlot {
+    original: U256,
     current: U256,
 }
 
 impl<'a> BlockState<'a> {
     pub(super) fn new(base: &'a dyn FlatState) -> Self {
         Self {
-            base,
+            base_state: base,
             accounts: AddressMap::default(),
-            code: B256Map::default(),
-            loaded: LoadedCode::default(),
+            new_code: B256Map::default(),
+            loaded_code: LoadedCodeCache::default(),
         }
     }
 
     pub(super) fn detach(self) -> DetachedBlockState {
         DetachedBlockState {
             accounts: self.accounts,
-            code: self.code,
-            loaded: self.loaded,
+            new_code: self.new_code,
+            loaded_code: self.loaded_code,
         }
     }
 
     /// Starts to count the code of another transaction.
     pub(super) fn begin_transaction(&mut self) {
-        let loaded = &mut self.loaded;
-        loaded.transaction_number += 1;
-        loaded.transaction_bytes = 0;
+        let loaded = &mut self.loaded_code;
+        loaded.current_transaction_number += 1;
+        loaded.current_transaction_code_bytes = 0;
         loaded.has_oversized_contract = false;
 
         if loaded.cached_bytes > MAX_CACHED_CODE_BYTES {
@@ -133,13 +133,14 @@ impl<'a> BlockState<'a> {
     /// Returns whether the current transaction has loaded more than `max_bytes` of code, including
     /// a contract above Ethereum's size limit.
     pub(super) fn exceeds_code_limit(&self, max_bytes: usize) -> bool {
-        self.loaded.has_oversized_contract && self.loaded.transaction_bytes > max_bytes
+        self.loaded_code.has_oversized_contract
+            && self.loaded_code.current_transaction_code_bytes > max_bytes
     }
 
     /// Adds to the balance of an account, saturating. An amount of zero does not create an account.
     pub(super) fn credit(&mut self, address: Address, amount: U256) -> Result<(), StateError> {
         if !amount.is_zero() {
-            let info = &mut self.account(address)?.info;
+            let info = &mut self.account(address)?.current;
             let info = info.get_or_insert_with(|| AccountInfo::default().without_code());
             info.balance = info.balance.saturating_add(amount);
         }
@@ -152,11 +153,11 @@ impl<'a> BlockState<'a> {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => {
                 let key = account_key(&address);
-                let before = self.base.account(&key)?;
+                let before = self.base_state.account(&key)?;
                 entry.insert(CachedAccount {
-                    key,
-                    before,
-                    info: before.map(account_info),
+                    hashed_address: key,
+                    original: before,
+                    current: before.map(account_info),
                     storage: HashMap::default(),
                     is_storage_cleared: false,
                 })
@@ -174,10 +175,10 @@ impl<'a> BlockState<'a> {
             return Err(CallError::TwoStates(address));
         }
 
-        let base = self.base;
+        let base = self.base_state;
         let account = self.account(address)?;
         let info = account
-            .info
+            .current
             .get_or_insert_with(|| AccountInfo::default().without_code());
         if let Some(balance) = account_override.balance {
             info.balance = balance;
@@ -208,34 +209,37 @@ impl<'a> BlockState<'a> {
                 match account.storage.entry(slot) {
                     Entry::Occupied(mut entry) => entry.get_mut().current = current,
                     Entry::Vacant(entry) => {
-                        let before = base.storage(&account.key, &slot_key(&slot))?;
-                        entry.insert(Slot { before, current });
+                        let before = base.storage(&account.hashed_address, &slot_key(&slot))?;
+                        entry.insert(CachedSlot {
+                            original: before,
+                            current,
+                        });
                     }
                 }
             }
         }
 
         if let Some(code) = code {
-            self.code.insert(code.hash_slow(), code);
+            self.new_code.insert(code.hash_slow(), code);
         }
         Ok(())
     }
 
     /// Returns whether an account currently has code.
     pub(super) fn has_code(&mut self, address: Address) -> Result<bool, StateError> {
-        let info = &self.account(address)?.info;
+        let info = &self.account(address)?.current;
         Ok(info.as_ref().is_some_and(|info| !info.is_empty_code_hash()))
     }
 
     /// Returns the current balance of an account, in wei.
     pub(super) fn balance(&mut self, address: Address) -> Result<U256, StateError> {
-        let info = &self.account(address)?.info;
+        let info = &self.account(address)?.current;
         Ok(info.as_ref().map(|info| info.balance).unwrap_or_default())
     }
 
     /// Returns the current nonce of an account.
     pub(super) fn nonce(&mut self, address: Address) -> Result<u64, StateError> {
-        let info = &self.account(address)?.info;
+        let info = &self.account(address)?.current;
         Ok(info.as_ref().map_or(0, |info| info.nonce))
     }
 
@@ -246,17 +250,20 @@ impl<'a> BlockState<'a> {
     pub(super) fn diff_with_overrides(&self) -> Result<StateDiff, CallError> {
         let mut diff = self.diff();
         for (address, account) in &self.accounts {
-            let before = account.before.unwrap_or_default();
+            let before = account.original.unwrap_or_default();
             // Only an override can clear an account that has storage; see `BlockState`.
             if !account.is_storage_cleared || before.storage_root == EMPTY_ROOT_HASH {
                 continue;
             }
 
             let root = BranchKey {
-                account: Some(account.key),
+                storage_trie_account: Some(account.hashed_address),
                 prefix: Nibbles::new(),
             };
-            let slots = self.base.branch(&root)?.map_or(0, |branch| branch.leaves());
+            let slots = self
+                .base_state
+                .branch(&root)?
+                .map_or(0, |branch| branch.leaf_count());
             if slots > MAX_REPLACED_SLOTS {
                 return Err(CallError::LargeStorage {
                     account: *address,
@@ -270,24 +277,28 @@ impl<'a> BlockState<'a> {
             let mut clear = |slot, _| {
                 storage.insert(slot, U256::ZERO);
             };
-            self.base
-                .storage_from(&account.key, FIRST_KEY, LAST_KEY, &mut clear)?;
+            self.base_state.storage_from(
+                &account.hashed_address,
+                FIRST_KEY,
+                LAST_KEY,
+                &mut clear,
+            )?;
             storage.extend(
                 account
                     .storage
                     .iter()
                     .map(|(slot, value)| (slot_key(slot), value.current)),
             );
-            diff.storage.insert(account.key, storage);
+            diff.storage.insert(account.hashed_address, storage);
 
             // The storage root depends on the slots, so the account itself counts as changed.
-            let info = account.info.as_ref().map(|info| Account {
+            let info = account.current.as_ref().map(|info| Account {
                 nonce: info.nonce,
                 balance: info.balance,
                 code_hash: info.code_hash,
                 storage_root: before.storage_root,
             });
-            diff.accounts.entry(account.key).or_insert(info);
+            diff.accounts.entry(account.hashed_address).or_insert(info);
         }
         Ok(diff)
     }
@@ -296,14 +307,14 @@ impl<'a> BlockState<'a> {
     pub(super) fn created(&self) -> BTreeSet<(Address, Option<U256>)> {
         let mut created = BTreeSet::new();
         for (address, account) in &self.accounts {
-            if account.before.is_none() && account.info.is_some() {
+            if account.original.is_none() && account.current.is_some() {
                 created.insert((*address, None));
             }
 
             let new_slots = account
                 .storage
                 .iter()
-                .filter(|(_, value)| value.before.is_zero() && !value.current.is_zero());
+                .filter(|(_, value)| value.original.is_zero() && !value.current.is_zero());
             created.extend(new_slots.map(|(slot, _)| (*address, Some(*slot))));
         }
         created
@@ -324,32 +335,34 @@ impl<'a> BlockState<'a> {
             let (slots, slots_before): (BTreeMap<B256, U256>, BTreeMap<B256, U256>) = account
                 .storage
                 .iter()
-                .filter(|(_, slot)| slot.current != slot.before)
+                .filter(|(_, slot)| slot.current != slot.original)
                 .map(|(slot, value)| (slot_key(slot), value))
-                .map(|(key, value)| ((key, value.current), (key, value.before)))
+                .map(|(key, value)| ((key, value.current), (key, value.original)))
                 .unzip();
 
-            let before = account.before.unwrap_or_default();
-            let current = account.info.as_ref().map(|info| Account {
+            let before = account.original.unwrap_or_default();
+            let current = account.current.as_ref().map(|info| Account {
                 nonce: info.nonce,
                 balance: info.balance,
                 code_hash: info.code_hash,
                 storage_root: before.storage_root,
             });
-            if current == account.before && slots.is_empty() {
+            if current == account.original && slots.is_empty() {
                 continue;
             }
 
             if let Some(current) = current.filter(|current| current.code_hash != before.code_hash)
-                && let Some(code) = self.code.get(&current.code_hash)
+                && let Some(code) = self.new_code.get(&current.code_hash)
             {
                 diff.code.insert(current.code_hash, code.original_bytes());
             }
-            diff.accounts.insert(account.key, current);
-            reverse.accounts.insert(account.key, account.before);
+            diff.accounts.insert(account.hashed_address, current);
+            reverse
+                .accounts
+                .insert(account.hashed_address, account.original);
             if !slots.is_empty() {
-                diff.storage.insert(account.key, slots);
-                reverse.storage.insert(account.key, slots_before);
+                diff.storage.insert(account.hashed_address, slots);
+                reverse.storage.insert(account.hashed_address, slots_before);
             }
         }
         (diff, reverse)
@@ -376,7 +389,7 @@ impl Database for BlockState<'_> {
     type Error = StateError;
 
     fn basic(&mut self, address: Address) -> Result<Option<AccountInfo>, StateError> {
-        Ok(self.account(address)?.info.clone())
+        Ok(self.account(address)?.current.clone())
     }
 
     fn code_by_hash(&mut self, hash: B256) -> Result<Bytecode, StateError> {
@@ -386,19 +399,19 @@ impl Database for BlockState<'_> {
         let code = self.code_by_hash_ref(hash)?;
 
         // Cache code that comes from the base, and count it once for each transaction that uses it.
-        if !self.code.contains_key(&hash) {
-            let loaded = &mut self.loaded;
+        if !self.new_code.contains_key(&hash) {
+            let loaded = &mut self.loaded_code;
             let previous_entry = loaded
                 .by_hash
-                .insert(hash, (code.clone(), loaded.transaction_number));
+                .insert(hash, (code.clone(), loaded.current_transaction_number));
             if previous_entry.is_none() {
                 loaded.cached_bytes += code.len();
             }
 
-            let is_first_use_in_transaction =
-                previous_entry.is_none_or(|(_, last_user)| last_user != loaded.transaction_number);
+            let is_first_use_in_transaction = previous_entry
+                .is_none_or(|(_, last_user)| last_user != loaded.current_transaction_number);
             if is_first_use_in_transaction {
-                loaded.transaction_bytes += code.len();
+                loaded.current_transaction_code_bytes += code.len();
                 loaded.has_oversized_contract |= code.len() as u64 > DEFAULT_MAX_CODE_BYTES;
             }
         }
@@ -406,18 +419,18 @@ impl Database for BlockState<'_> {
     }
 
     fn storage(&mut self, address: Address, slot: U256) -> Result<U256, StateError> {
-        let base = self.base;
+        let base = self.base_state;
         let account = self.account(address)?;
         Ok(match account.storage.entry(slot) {
             Entry::Occupied(entry) => entry.get().current,
             Entry::Vacant(entry) => {
-                let value = if account.is_storage_cleared || account.before.is_none() {
+                let value = if account.is_storage_cleared || account.original.is_none() {
                     U256::ZERO
                 } else {
-                    base.storage(&account.key, &slot_key(&slot))?
+                    base.storage(&account.hashed_address, &slot_key(&slot))?
                 };
-                let slot = Slot {
-                    before: value,
+                let slot = CachedSlot {
+                    original: value,
                     current: value,
                 };
                 entry.insert(slot).current
@@ -439,8 +452,11 @@ impl DatabaseRef for BlockState<'_> {
 
     fn basic_ref(&self, address: Address) -> Result<Option<AccountInfo>, StateError> {
         match self.accounts.get(&address) {
-            Some(account) => Ok(account.info.clone()),
-            None => Ok(self.base.account(&account_key(&address))?.map(account_info)),
+            Some(account) => Ok(account.current.clone()),
+            None => Ok(self
+                .base_state
+                .account(&account_key(&address))?
+                .map(account_info)),
         }
     }
 
@@ -448,13 +464,13 @@ impl DatabaseRef for BlockState<'_> {
         if hash == KECCAK_EMPTY {
             return Ok(Bytecode::default());
         }
-        let loaded = || self.loaded.by_hash.get(&hash).map(|(code, _)| code);
-        if let Some(code) = self.code.get(&hash).or_else(loaded) {
+        let loaded = || self.loaded_code.by_hash.get(&hash).map(|(code, _)| code);
+        if let Some(code) = self.new_code.get(&hash).or_else(loaded) {
             return Ok(code.clone());
         }
 
         let code = self
-            .base
+            .base_state
             .code(&hash)?
             .ok_or_else(|| StateError(format!("the code {hash} is missing")))?;
         Ok(bytecode(code))
@@ -464,13 +480,15 @@ impl DatabaseRef for BlockState<'_> {
         let account = self.accounts.get(&address);
         let cached_value = account.and_then(|account| {
             let value = account.storage.get(&slot).map(|slot| slot.current);
-            let has_no_base_storage = account.is_storage_cleared || account.before.is_none();
+            let has_no_base_storage = account.is_storage_cleared || account.original.is_none();
             value.or(has_no_base_storage.then_some(U256::ZERO))
         });
 
         match cached_value {
             Some(value) => Ok(value),
-            None => self.base.storage(&account_key(&address), &slot_key(&slot)),
+            None => self
+                .base_state
+                .storage(&account_key(&address), &slot_key(&slot)),
         }
     }
 
@@ -496,7 +514,7 @@ impl DatabaseCommit for BlockState<'_> {
             let is_destroyed = account.is_selfdestructed();
             cached.is_storage_cleared |= is_destroyed || account.is_created();
             if is_destroyed || account.info.is_empty() {
-                cached.info = None; // EIP-161: an empty account that was touched is removed
+                cached.current = None; // EIP-161: an empty account that was touched is removed
                 continue;
             }
 
@@ -508,20 +526,23 @@ impl DatabaseCommit for BlockState<'_> {
                         .storage
                         .entry(slot)
                         .and_modify(|slot| slot.current = current)
-                        .or_insert(Slot { before, current });
+                        .or_insert(CachedSlot {
+                            original: before,
+                            current,
+                        });
                 }
             }
 
             // Keep new code, which the base may lack.
             let mut info = account.info;
-            let hash_before = cached.info.as_ref().map(|info| info.code_hash);
+            let hash_before = cached.current.as_ref().map(|info| info.code_hash);
             if let Some(code) = info.take_bytecode()
                 && hash_before != Some(info.code_hash)
                 && !info.is_empty_code_hash()
             {
-                self.code.entry(info.code_hash).or_insert(code);
+                self.new_code.entry(info.code_hash).or_insert(code);
             }
-            cached.info = Some(info);
+            cached.current = Some(info);
         }
     }
 }

@@ -70,9 +70,9 @@ pub trait TimeLimit {
 /// No limit. A block that is final, locked or adopted by a recovery is executed to its end, however
 /// long that takes.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Unlimited;
+pub struct NoTimeLimit;
 
-impl TimeLimit for Unlimited {
+impl TimeLimit for NoTimeLimit {
     fn left(&self) -> Option<Duration> {
         None
     }
@@ -84,23 +84,23 @@ const JUMPS_PER_CHECK: u32 = 64;
 const EXPENSIVE_OPCODE_WEIGHT: u32 = 8;
 
 /// The limit of one execution, with the work since the last check.
-pub(super) struct Meter<'a> {
+pub(super) struct TimeLimitMeter<'a> {
     limit: &'a dyn TimeLimit,
     /// Jumps until the next check.
     jumps_until_check: u32,
     /// Whether the execution was stopped.
     pub(super) is_interrupted: bool,
     /// The last undefined opcode that the EVM hit, for the error message.
-    pub(super) undefined_opcode: Option<u8>,
+    pub(super) last_undefined_opcode: Option<u8>,
 }
 
-impl<'a> Meter<'a> {
+impl<'a> TimeLimitMeter<'a> {
     pub(super) fn new(limit: &'a dyn TimeLimit) -> Self {
         Self {
             limit,
             jumps_until_check: JUMPS_PER_CHECK,
             is_interrupted: false,
-            undefined_opcode: None,
+            last_undefined_opcode: None,
         }
     }
 
@@ -141,14 +141,14 @@ impl<'a> Meter<'a> {
 }
 
 pub(super) type EvmContext<'a> =
-    Context<BlockEnv, TxEnv, CfgEnv, BlockState<'a>, Journal<BlockState<'a>>, Meter<'a>>;
+    Context<BlockEnv, TxEnv, CfgEnv, BlockState<'a>, Journal<BlockState<'a>>, TimeLimitMeter<'a>>;
 
 /// The EVM, with an inspector where an execution is traced.
 pub(super) type Evm<'a, I = ()> = RevmEvm<
     EvmContext<'a>,
     I,
     EthInstructions<EthInterpreter, EvmContext<'a>>,
-    LimitedPrecompiles,
+    TimeLimitedPrecompiles,
     EthFrame<EthInterpreter>,
 >;
 
@@ -162,7 +162,7 @@ pub(super) fn limited_evm(context: EvmContext<'_>) -> Evm<'_> {
     if context.chain.limit.left().is_some() {
         add_limit_checks(&mut instructions);
     }
-    RevmEvm::new(context, instructions, LimitedPrecompiles::new(spec))
+    RevmEvm::new(context, instructions, TimeLimitedPrecompiles::new(spec))
 }
 
 /// Opcodes that later forks define, each with the fork that introduces it.
@@ -200,7 +200,8 @@ fn undefined<'a>(
     // The program counter is past the opcode already.
     let bytecode = &context.interpreter.bytecode;
     let opcode_offset = bytecode.pc().saturating_sub(1);
-    context.host.chain.undefined_opcode = bytecode.bytecode_slice().get(opcode_offset).copied();
+    context.host.chain.last_undefined_opcode =
+        bytecode.bytecode_slice().get(opcode_offset).copied();
     Err(InstructionResult::OpcodeNotFound)
 }
 
@@ -255,47 +256,50 @@ fn limited<'a, const OP: u8, const WEIGHT: u32>(
 
 /// Ethereum's precompiled contracts. A call that cannot finish in the time that is left is not
 /// started.
-pub(super) struct LimitedPrecompiles {
-    ethereum: EthPrecompiles,
+pub(super) struct TimeLimitedPrecompiles {
+    eth_precompiles: EthPrecompiles,
     /// The addresses that state overrides have changed. Each maps to the original address of the
     /// precompile that was moved there, or to `None` if its precompile was removed.
-    moved: BTreeMap<Address, Option<Address>>,
+    overridden_addresses: BTreeMap<Address, Option<Address>>,
 }
 
-impl LimitedPrecompiles {
+impl TimeLimitedPrecompiles {
     fn new(spec: SpecId) -> Self {
         Self {
-            ethereum: EthPrecompiles::new(spec),
-            moved: BTreeMap::new(),
+            eth_precompiles: EthPrecompiles::new(spec),
+            overridden_addresses: BTreeMap::new(),
         }
     }
 
     /// Returns the original address of the precompile that a call to `address` runs, if any.
     pub(super) fn original_address(&self, address: &Address) -> Option<Address> {
-        let unchanged = self.ethereum.contains(address).then_some(*address);
-        self.moved.get(address).copied().unwrap_or(unchanged)
+        let unchanged = self.eth_precompiles.contains(address).then_some(*address);
+        self.overridden_addresses
+            .get(address)
+            .copied()
+            .unwrap_or(unchanged)
     }
 
     /// Returns whether a precompile was moved to this address.
     pub(super) fn is_destination(&self, address: &Address) -> bool {
-        matches!(self.moved.get(address), Some(Some(_)))
+        matches!(self.overridden_addresses.get(address), Some(Some(_)))
     }
 
     /// Removes the precompile at `address`, if any, and puts it at `destination` if that is given.
     pub(super) fn remove_or_move(&mut self, address: &Address, destination: Option<Address>) {
         if let Some(original) = self.original_address(address) {
-            self.moved.insert(*address, None);
-            self.moved
+            self.overridden_addresses.insert(*address, None);
+            self.overridden_addresses
                 .extend(destination.map(|to| (to, Some(original))));
         }
     }
 }
 
-impl<'a> PrecompileProvider<EvmContext<'a>> for LimitedPrecompiles {
+impl<'a> PrecompileProvider<EvmContext<'a>> for TimeLimitedPrecompiles {
     type Output = InterpreterResult;
 
     fn set_spec(&mut self, spec: SpecId) -> bool {
-        PrecompileProvider::<EvmContext<'a>>::set_spec(&mut self.ethereum, spec)
+        PrecompileProvider::<EvmContext<'a>>::set_spec(&mut self.eth_precompiles, spec)
     }
 
     /// Runs a precompile, or interrupts the execution if its price implies more time than is left.
@@ -307,7 +311,7 @@ impl<'a> PrecompileProvider<EvmContext<'a>> for LimitedPrecompiles {
         let Some(address) = self.original_address(&inputs.bytecode_address) else {
             return Ok(None);
         };
-        let Some(precompile) = self.ethereum.precompiles.get(&address) else {
+        let Some(precompile) = self.eth_precompiles.precompiles.get(&address) else {
             return Ok(None);
         };
 
@@ -346,6 +350,6 @@ impl<'a> PrecompileProvider<EvmContext<'a>> for LimitedPrecompiles {
     }
 
     fn warm_addresses(&self) -> &AddressSet {
-        self.ethereum.warm_addresses()
+        self.eth_precompiles.warm_addresses()
     }
 }

@@ -22,14 +22,14 @@ use axolotl_common::limits::TRANSACTION_GAS_CAP;
 
 use super::{
     database::BlockState,
-    deadline::{Evm, EvmContext, Meter, TimeLimit, limited_evm},
+    deadline::{Evm, EvmContext, TimeLimit, TimeLimitMeter, limited_evm},
     schedules::BlockRules,
 };
 use crate::{
     genesis::ChainSpec,
-    params::bytes,
-    permissions::{PERMISSIONS_ADDRESS, Role},
-    rules::Rules,
+    params::saturating_usize,
+    permissions::{AccountRole, PERMISSIONS_ADDRESS},
+    rules::EthereumFork,
     state::StateError,
     transaction::{Transaction, TransactionError},
 };
@@ -51,7 +51,7 @@ pub(super) fn evm<'a>(
         context
             .with_cfg(cfg)
             .with_block(block)
-            .with_chain(Meter::new(limit)),
+            .with_chain(TimeLimitMeter::new(limit)),
     )
 }
 
@@ -59,7 +59,7 @@ pub(super) fn evm<'a>(
 pub(super) fn cfg(spec: &ChainSpec, rules: &BlockRules) -> CfgEnv {
     let mut cfg = CfgEnv::new_with_spec(spec_id(rules.fork)).with_chain_id(spec.chain_id());
     // revm allows init code of twice this length.
-    cfg.limit_contract_code_size = Some(bytes(rules.params.max_code_bytes));
+    cfg.limit_contract_code_size = Some(saturating_usize(rules.params.max_code_bytes));
     cfg
 }
 
@@ -70,16 +70,16 @@ pub(super) fn begin_transaction<I>(evm: &mut Evm<'_, I>) {
 }
 
 /// Returns the addresses of the precompiled contracts under these rules, by name (EIP-7910).
-pub fn precompiles(rules: Rules) -> BTreeMap<String, Address> {
+pub fn precompiles(rules: EthereumFork) -> BTreeMap<String, Address> {
     let all = Precompiles::new(PrecompileSpecId::from_spec_id(spec_id(rules)));
     let named = |address: &Address| Some((all.get(address)?.id().name().to_owned(), *address));
     all.addresses().filter_map(named).collect()
 }
 
-fn spec_id(rules: Rules) -> SpecId {
+fn spec_id(rules: EthereumFork) -> SpecId {
     match rules {
-        Rules::Prague => SpecId::PRAGUE,
-        Rules::Osaka => SpecId::OSAKA,
+        EthereumFork::Prague => SpecId::PRAGUE,
+        EthereumFork::Osaka => SpecId::OSAKA,
     }
 }
 
@@ -122,7 +122,7 @@ pub(super) fn tx_env(tx: &Transaction) -> TxEnv {
 }
 
 /// Returns the intrinsic gas of a transaction and its floor for call data (EIP-7623).
-pub(crate) fn intrinsic_gas(tx: &Transaction, rules: Rules) -> (u64, u64) {
+pub(crate) fn intrinsic_gas(tx: &Transaction, rules: EthereumFork) -> (u64, u64) {
     let envelope = tx.envelope();
     let no_list = AccessList::default();
     let list = envelope.access_list().unwrap_or(&no_list);
@@ -145,15 +145,15 @@ pub(super) fn permit<I>(
     evm: &mut Evm<'_, I>,
     sender: Address,
     is_creation: bool,
-) -> Result<Role, EvmRejection> {
+) -> Result<AccountRole, EvmRejection> {
     let database = &mut evm.ctx.journaled_state.database;
-    let role = Role::read(sender, |slot| database.storage(PERMISSIONS_ADDRESS, slot))?;
+    let role = AccountRole::read(sender, |slot| database.storage(PERMISSIONS_ADDRESS, slot))?;
     role.check(sender, is_creation)
         .map_err(EvmRejection::Transaction)?;
 
     // CREATE and CREATE2 fail if their init code exceeds this limit (EIP-3860), so a limit of zero
     // prevents deployments.
-    evm.ctx.cfg.limit_contract_initcode_size = (role < Role::Deployer).then_some(0);
+    evm.ctx.cfg.limit_contract_initcode_size = (role < AccountRole::Deployer).then_some(0);
     Ok(role)
 }
 
@@ -256,7 +256,7 @@ pub(super) fn halt_reason(reason: &HaltReason, context: &EvmContext<'_>) -> Cow<
     Cow::Borrowed(match reason {
         HaltReason::OutOfGas(_) => OUT_OF_GAS,
         HaltReason::OpcodeNotFound | HaltReason::NotActivated => {
-            return match context.chain.undefined_opcode {
+            return match context.chain.last_undefined_opcode {
                 Some(opcode) => format!("invalid opcode: opcode {opcode:#x} not defined").into(),
                 None => "invalid opcode".into(),
             };

@@ -3,7 +3,7 @@
 //! [`build_block`] fills a block from a source of transactions, [`execute_block`] checks one that
 //! another validator built; both give the same [`ExecutedBlock`] for the same block. [`call`] and
 //! [`estimate_gas`] run a client's call on a state without changing it, and [`simulate`] runs
-//! whole blocks of such calls. [`Replay`] traces the transactions of a block that was executed.
+//! whole blocks of such calls. [`BlockReplay`] traces the transactions of a block that was executed.
 
 mod account_rules;
 mod blocks;
@@ -33,23 +33,24 @@ use crate::{
     transaction::{TransactionError, Tx},
 };
 
-pub use account_rules::{MAX_RULE_GAS, RuleCheck, check_account_rules};
+pub use account_rules::{AccountRulesCheck, MAX_RULE_GAS, check_account_rules};
 pub use blocks::{
     build_block, execute_block,
     partial::PartialBlock,
-    reexecute::{Reexecuted, reexecute_block},
+    reexecute::{ReexecutedBlock, reexecute_block},
 };
 pub use calls::{call, create_access_list, estimate_gas};
 pub use deadline::{
-    MAX_LOADED_CODE_BYTES, MAX_ROOT_TIME_PER_KEY, MAX_TRANSACTION_TIME, TimeLimit, Unlimited,
+    MAX_LOADED_CODE_BYTES, MAX_ROOT_TIME_PER_KEY, MAX_TRANSACTION_TIME, NoTimeLimit, TimeLimit,
 };
 pub use evm::precompiles;
-pub use records::{DueRecord, Governance, RequestFault};
+pub use records::{BlockMembership, BlockRequestFault, DueEpochRecord};
 pub use simulate::{
-    Simulated, SimulatedBlock, SimulatedCall, Simulation, SimulationError, simulate, unsigned,
+    BlockToSimulate, SimulatedBlockResult, SimulatedCallResult, SimulationContext, SimulationError,
+    simulate, unsigned_transaction,
 };
 pub use struct_logs::StepSink;
-pub use traces::{Replay, TraceError, TraceLimits, TraceMemory, trace_call};
+pub use traces::{BlockReplay, TraceError, TraceLimits, TraceMemory, trace_call};
 
 pub(crate) use evm::intrinsic_gas;
 
@@ -57,9 +58,9 @@ pub(crate) use evm::intrinsic_gas;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BlockAttributes {
     /// Seconds since 1970; not below the parent's.
-    pub timestamp: u64,
+    pub timestamp_secs: u64,
     /// Key of the builder.
-    pub builder: PublicKey,
+    pub builder_key: PublicKey,
     /// EIP-7685 requests. Those that the block may not carry are left out of it.
     pub requests: Vec<Bytes>,
 }
@@ -71,7 +72,7 @@ pub trait TxSource {
 
     /// Reports that the last yielded transaction does not fit or is invalid. The source must yield
     /// no more transactions of its sender for this block.
-    fn skip_sender(&mut self, tx: &Tx, why: &SkipReason);
+    fn skip_sender(&mut self, tx: &Tx, why: &SenderSkipReason);
 
     /// Reports that the last yielded transaction ran out of time, and is not in the block.
     fn interrupted(&mut self, tx: &Tx);
@@ -80,7 +81,7 @@ pub trait TxSource {
     /// account rules refuse it. The source must drop the transaction, and skip its sender for this
     /// block.
     fn discard(&mut self, tx: &Tx, why: &TransactionError) {
-        self.skip_sender(tx, &SkipReason::Invalid(why.clone()));
+        self.skip_sender(tx, &SenderSkipReason::Invalid(why.clone()));
     }
 
     /// Reports that the last yielded transaction was appended to `draft`, the block so far.
@@ -93,7 +94,7 @@ pub trait TxSource {
 
 /// Why no more transactions of a sender are tried for a block.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum SkipReason {
+pub enum SenderSkipReason {
     /// The sender's next transaction would make the block too long.
     #[error("the block is full: bytes")]
     Bytes,
@@ -119,13 +120,13 @@ pub struct ExecutedBlock {
     /// Its hash.
     pub hash: B256,
     /// Its encoding.
-    pub bytes: Bytes,
+    pub encoded_block: Bytes,
     /// Receipts of its transactions, in their order.
     pub receipts: Vec<Receipt>,
     /// Changes of the state.
-    pub diff: StateDiff,
-    /// The changes that undo `diff`: see [`StateDiff::inverse`].
-    pub reverse: StateDiff,
+    pub state_diff: StateDiff,
+    /// The changes that undo `state_diff`: see [`StateDiff::inverse`].
+    pub reverse_diff: StateDiff,
 }
 
 impl ExecutedBlock {
@@ -146,7 +147,7 @@ impl ExecutedBlock {
     /// The nomination goes into the header's nonce, which no transaction can read, so nothing is
     /// executed again. Only chains whose genesis has `minTermBlocks` accept such a block.
     #[must_use]
-    pub fn naming(self, successor: &PublicKey) -> Self {
+    pub fn with_successor(self, successor: &PublicKey) -> Self {
         let Block {
             mut header,
             transactions,
@@ -158,7 +159,7 @@ impl ExecutedBlock {
         let block = Block::new(header, transactions, requests);
         Self {
             hash: block.hash(),
-            bytes: block.encode().into(),
+            encoded_block: block.encode().into(),
             block,
             ..self
         }
@@ -198,7 +199,7 @@ pub enum InvalidBlock {
     },
     /// One of its requests is not valid.
     #[error("request: {0}")]
-    Request(#[from] RequestFault),
+    Request(#[from] BlockRequestFault),
     /// A transaction is not valid at its position in the block.
     #[error("transaction {index} ({hash}): {why}")]
     Transaction {

@@ -19,16 +19,16 @@ use crate::{
 
 /// The validators of a block, and the record that it must carry.
 #[derive(Clone, Copy, Debug)]
-pub struct Governance<'a> {
+pub struct BlockMembership<'a> {
     /// The set that votes on the block.
     pub validators: &'a ValidatorSet,
     /// The record that the block must carry, if it is the first of a recovery or forced epoch.
-    pub record_due_in_block: Option<DueRecord<'a>>,
+    pub record_due_in_block: Option<DueEpochRecord<'a>>,
 }
 
 /// The record of a recovery or forced epoch that has no block yet.
 #[derive(Clone, Copy, Debug)]
-pub struct DueRecord<'a> {
+pub struct DueEpochRecord<'a> {
     /// The record.
     pub signed_record: &'a SignedRecord,
     /// The validator set that the record replaces.
@@ -37,7 +37,7 @@ pub struct DueRecord<'a> {
     pub validators_of_adopted_block: Option<&'a ValidatorSet>,
 }
 
-impl<'a> From<&'a ValidatorSet> for Governance<'a> {
+impl<'a> From<&'a ValidatorSet> for BlockMembership<'a> {
     fn from(validators: &'a ValidatorSet) -> Self {
         Self {
             validators,
@@ -48,7 +48,7 @@ impl<'a> From<&'a ValidatorSet> for Governance<'a> {
 
 /// A fault in the requests of a block.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum RequestFault {
+pub enum BlockRequestFault {
     /// There are too many requests.
     #[error("{0} requests, at most {MAX_REQUESTS} allowed")]
     Count(usize),
@@ -84,9 +84,9 @@ pub enum RequestFault {
     Restart(#[from] ChainRestartFault),
 }
 
-fn decode(spec: &ChainSpec, request: &[u8]) -> Result<SignedRecord, RequestFault> {
+fn decode(spec: &ChainSpec, request: &[u8]) -> Result<SignedRecord, BlockRequestFault> {
     if request.len() > MAX_RECORD_BYTES {
-        return Err(RequestFault::Size(request.len()));
+        return Err(BlockRequestFault::Size(request.len()));
     }
 
     // Release 6eadb4c encoded records in a shorter form. That form is valid only on a chain that
@@ -96,17 +96,17 @@ fn decode(spec: &ChainSpec, request: &[u8]) -> Result<SignedRecord, RequestFault
         |signed: &SignedRecord| spec.max_log_bytes.is_none() || request.len() == 1 + signed.size();
     decode_record(request)
         .filter(is_allowed)
-        .ok_or(RequestFault::NoRecord)
+        .ok_or(BlockRequestFault::NoRecord)
 }
 
 /// Checks that the chain's authority has signed a record that is due.
 fn check_authority(
     spec: &ChainSpec,
-    due: &DueRecord<'_>,
+    due: &DueEpochRecord<'_>,
     signed: &SignedRecord,
-) -> Result<(), RequestFault> {
+) -> Result<(), BlockRequestFault> {
     if spec.authorities.first_authority_key.is_none() {
-        return Err(RequestFault::FixedMembership);
+        return Err(BlockRequestFault::FixedMembership);
     }
 
     let signer = [due.preceding_validator_set]
@@ -116,7 +116,7 @@ fn check_authority(
             spec.authorities
                 .signer(&spec.chain, set.ownership(), signed)
         });
-    signer.map(drop).ok_or(RequestFault::Signature)
+    signer.map(drop).ok_or(BlockRequestFault::Signature)
 }
 
 /// Checks that a request is a planned record that the block with `header` may carry. The record
@@ -130,7 +130,7 @@ fn check_request(
     validators: &ValidatorSet,
     header: &Header,
     request: &[u8],
-) -> Result<SignedRecord, RequestFault> {
+) -> Result<SignedRecord, BlockRequestFault> {
     let signed = decode(spec, request)?;
     check_planned(
         &spec.chain,
@@ -147,13 +147,13 @@ fn check_request(
 /// differ from those that this node knows, but must be sufficient.
 fn check_due_record(
     spec: &ChainSpec,
-    due: &DueRecord<'_>,
+    due: &DueEpochRecord<'_>,
     request: Option<&Bytes>,
-) -> Result<(), RequestFault> {
+) -> Result<(), BlockRequestFault> {
     let number = due.signed_record.record.number;
-    let signed = decode(spec, request.ok_or(RequestFault::Missing(number))?)?;
+    let signed = decode(spec, request.ok_or(BlockRequestFault::Missing(number))?)?;
     if signed.record != due.signed_record.record {
-        return Err(RequestFault::Other(number));
+        return Err(BlockRequestFault::Other(number));
     }
 
     check_authority(spec, due, &signed)?;
@@ -189,7 +189,7 @@ fn check_due_record(
             due.preceding_validator_set,
         )
     {
-        return Err(RequestFault::LossNotAccepted(epoch));
+        return Err(BlockRequestFault::LossNotAccepted(epoch));
     }
     Ok(())
 }
@@ -197,12 +197,12 @@ fn check_due_record(
 /// Checks the requests of the block with `header`.
 pub(super) fn check_requests(
     spec: &ChainSpec,
-    governance: Governance<'_>,
+    governance: BlockMembership<'_>,
     header: &Header,
     requests: &[Bytes],
-) -> Result<(), RequestFault> {
+) -> Result<(), BlockRequestFault> {
     if requests.len() > MAX_REQUESTS {
-        return Err(RequestFault::Count(requests.len()));
+        return Err(BlockRequestFault::Count(requests.len()));
     }
 
     if let Some(due) = &governance.record_due_in_block {
@@ -217,7 +217,7 @@ pub(super) fn check_requests(
 /// Returns the requests for the block with `header`, chosen from those that its builder offers.
 pub(super) fn select_requests(
     spec: &ChainSpec,
-    governance: Governance<'_>,
+    governance: BlockMembership<'_>,
     header: &Header,
     mut offered: Vec<Bytes>,
 ) -> Vec<Bytes> {

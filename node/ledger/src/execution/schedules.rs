@@ -16,10 +16,10 @@ use crate::{
     genesis::ChainSpec,
     params::{self, params_schedule},
     permissions::{
-        PERMISSIONS_ADDRESS, REPLACEABLE_SLOT, Role, administrators_are_replaceable,
+        AccountRole, PERMISSIONS_ADDRESS, REPLACEABLE_SLOT, administrators_are_replaceable,
         permissions_code,
     },
-    rules::Rules,
+    rules::EthereumFork,
     state::{FlatState, StateDiff, StateError, account_key, slot_key},
 };
 
@@ -27,7 +27,7 @@ use crate::{
 #[derive(Clone, Copy, Debug)]
 pub(super) struct BlockRules {
     /// Ethereum's rules.
-    pub(super) fork: Rules,
+    pub(super) fork: EthereumFork,
     /// The chain's own parameters.
     pub(super) params: ChainParams,
 }
@@ -39,19 +39,19 @@ impl BlockRules {
         header: &Header,
         state: &dyn FlatState,
     ) -> Result<Self, ExecutionError> {
-        Schedules::read(spec, state)?.rules_of(spec, header)
+        ChainSchedules::read(spec, state)?.rules_of(spec, header)
     }
 }
 
 /// The schedules in a state.
-pub(super) struct Schedules {
+pub(super) struct ChainSchedules {
     forks: ForkSchedule,
     pub(super) params: ParamsSchedule,
     /// Whether a record may replace administrators.
     may_replace_administrators: bool,
 }
 
-impl Schedules {
+impl ChainSchedules {
     pub(super) fn read(spec: &ChainSpec, state: &dyn FlatState) -> Result<Self, StateError> {
         let params = params_schedule(spec, state)?;
         Ok(Self {
@@ -82,7 +82,7 @@ impl Schedules {
         spec: &ChainSpec,
         height: u64,
         requests: &[Bytes],
-    ) -> Result<Vec<SystemWrite>, PlannedRecordFault> {
+    ) -> Result<Vec<SystemAccountWrite>, PlannedRecordFault> {
         let Some(signed) = requests.iter().find_map(|request| decode_record(request)) else {
             return Ok(Vec::new());
         };
@@ -93,7 +93,9 @@ impl Schedules {
                 let new_schedule =
                     self.forks
                         .with_change(change, height, Fork::of_genesis(&spec.genesis))?;
-                vec![SystemWrite::schedule(vec![forks::to_slot(&new_schedule)])]
+                vec![SystemAccountWrite::schedule(vec![forks::to_slot(
+                    &new_schedule,
+                )])]
             }
             RecordKind::Params(change) => {
                 let new_schedule = self.params.with_change(
@@ -119,9 +121,9 @@ impl Schedules {
 
                 let roles_write = values
                     .and_then(ParamsUpdate::administrator_changes)
-                    .map(|roles| SystemWrite::roles(&roles, is_approved));
+                    .map(|roles| SystemAccountWrite::roles(&roles, is_approved));
                 let schedule_write =
-                    SystemWrite::schedule(params::to_slots(&new_schedule).collect());
+                    SystemAccountWrite::schedule(params::to_slots(&new_schedule).collect());
                 [schedule_write].into_iter().chain(roles_write).collect()
             }
             _ => Vec::new(),
@@ -139,13 +141,13 @@ fn has_offline_approval(spec: &ChainSpec, signed: &SignedRecord) -> bool {
 }
 
 /// A write that a block makes after its last transaction, to an account for which nobody has a key.
-pub(super) struct SystemWrite {
+pub(super) struct SystemAccountWrite {
     address: Address,
     code: Option<Bytes>,
     slots: Vec<(U256, U256)>,
 }
 
-impl SystemWrite {
+impl SystemAccountWrite {
     fn schedule(slots: Vec<(U256, U256)>) -> Self {
         Self {
             address: FORKS_ADDRESS,
@@ -156,17 +158,17 @@ impl SystemWrite {
 
     /// Returns the write that installs the permissions contract and changes its administrators.
     fn roles(roles: &AdministratorChanges, is_replaceable: bool) -> Self {
-        let slot = |account: &AccountAddress, role: Role| {
+        let slot = |account: &AccountAddress, role: AccountRole| {
             (U256::from_be_slice(&account.0), U256::from(role as u8))
         };
         let granted = roles
             .grant
             .iter()
-            .map(|account| slot(account, Role::Administrator));
+            .map(|account| slot(account, AccountRole::Administrator));
         let revoked = roles
             .revoke
             .iter()
-            .map(|account| slot(account, Role::Nobody));
+            .map(|account| slot(account, AccountRole::Nobody));
         let replaceable_flag = is_replaceable.then_some((REPLACEABLE_SLOT, U256::from(1)));
         Self {
             address: PERMISSIONS_ADDRESS,

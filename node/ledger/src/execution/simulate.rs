@@ -49,7 +49,7 @@ const LOG_BYTES: usize = 512;
 
 /// What a simulation starts from, and how it treats its calls.
 #[derive(Clone, Copy)]
-pub struct Simulation<'a> {
+pub struct SimulationContext<'a> {
     /// The chain.
     pub spec: &'a ChainSpec,
     /// The header of the block on top of which the simulation starts.
@@ -57,54 +57,54 @@ pub struct Simulation<'a> {
     /// The parent's hash.
     pub parent_hash: B256,
     /// The state after the parent.
-    pub state: &'a dyn FlatState,
+    pub parent_state: &'a dyn FlatState,
     /// Whether nonces, fees and balances must be those of valid transactions.
-    pub validates: bool,
+    pub validates_calls: bool,
     /// Whether transfers of ether are reported as logs.
     pub logs_transfers: bool,
     /// The limit on the gas of all calls together.
-    pub gas_cap: u64,
+    pub total_gas_cap: u64,
 }
 
 /// A block to be simulated.
 #[derive(Clone, Debug, Default)]
-pub struct SimulatedBlock {
+pub struct BlockToSimulate {
     /// Supplies the number, timestamp, gas limit, beneficiary, PREVRANDAO and beacon root, and
     /// optionally the base fee, which otherwise follows from the previous block. The other fields
     /// follow from the execution.
     pub header: Header,
     /// The state overrides that are applied before the block.
-    pub overrides: StateOverrides,
+    pub state_overrides: StateOverrides,
     /// Its calls.
     pub calls: Vec<CallRequest>,
 }
 
 /// The result of a call in a simulated block.
 #[derive(Clone, Debug)]
-pub struct SimulatedCall {
+pub struct SimulatedCallResult {
     /// How it ended.
     pub outcome: CallOutcome,
     /// The call's logs, including those of transfers if requested, each with its index in the block.
     pub logs: Vec<(u64, Log)>,
     /// Gas that it needed before refunds.
-    pub max_used_gas: u64,
-    /// Whether it had less gas than it asked for, because of [`Simulation::gas_cap`].
-    pub is_capped: bool,
+    pub gas_before_refunds: u64,
+    /// Whether it had less gas than it asked for, because of [`SimulationContext::total_gas_cap`].
+    pub is_gas_capped: bool,
 }
 
 /// The result of a simulated block.
 #[derive(Clone, Debug)]
-pub struct Simulated {
+pub struct SimulatedBlockResult {
     /// Its header.
     pub header: Header,
     /// Hash of the header.
     pub hash: B256,
     /// Size of the block as Ethereum encodes it, bytes.
-    pub size: usize,
+    pub size_bytes: usize,
     /// Its calls as transactions without a signature, each with its sender.
     pub transactions: Vec<(Address, TxEnvelope)>,
     /// Results of its calls.
-    pub calls: Vec<SimulatedCall>,
+    pub call_results: Vec<SimulatedCallResult>,
 }
 
 /// Why a simulation ended.
@@ -146,13 +146,13 @@ impl From<StateError> for SimulationError {
 /// When a call is not valid, an override cannot be applied, the state cannot be read, or a limit
 /// is reached.
 pub fn simulate(
-    simulation: &Simulation<'_>,
-    blocks: Vec<SimulatedBlock>,
+    simulation: &SimulationContext<'_>,
+    blocks: Vec<BlockToSimulate>,
     limits: TraceLimits<'_>,
-) -> Result<Vec<Simulated>, SimulationError> {
-    let mut database = BlockState::new(simulation.state);
-    let mut gas_left = simulation.gas_cap;
-    let mut results: Vec<Simulated> = Vec::with_capacity(blocks.len());
+) -> Result<Vec<SimulatedBlockResult>, SimulationError> {
+    let mut database = BlockState::new(simulation.parent_state);
+    let mut gas_left = simulation.total_gas_cap;
+    let mut results: Vec<SimulatedBlockResult> = Vec::with_capacity(blocks.len());
     for block in blocks {
         let parent = match results.last() {
             Some(last) => (&last.header, last.hash),
@@ -167,18 +167,23 @@ pub fn simulate(
 }
 
 fn simulate_block<'a>(
-    simulation: &Simulation<'a>,
+    simulation: &SimulationContext<'a>,
     (parent, parent_hash): (&Header, B256),
     database: BlockState<'a>,
-    block: SimulatedBlock,
+    block: BlockToSimulate,
     gas_left: &mut u64,
     limits: TraceLimits<'a>,
-) -> Result<(Simulated, BlockState<'a>), SimulationError> {
+) -> Result<(SimulatedBlockResult, BlockState<'a>), SimulationError> {
     let spec = simulation.spec;
-    let rules = BlockRules::of(spec, &block.header, simulation.state).map_err(CallError::from)?;
+    let rules =
+        BlockRules::of(spec, &block.header, simulation.parent_state).map_err(CallError::from)?;
     let base_fee = block.header.base_fee_per_gas.unwrap_or_else(|| {
         let derived_fee = next_base_fee(parent, &rules.params);
-        if simulation.validates { derived_fee } else { 0 }
+        if simulation.validates_calls {
+            derived_fee
+        } else {
+            0
+        }
     });
     let mut header = Header {
         parent_hash,
@@ -187,13 +192,13 @@ fn simulate_block<'a>(
     };
 
     let mut cfg = cfg(spec, &rules);
-    cfg.disable_nonce_check = !simulation.validates;
+    cfg.disable_nonce_check = !simulation.validates_calls;
     cfg.tx_gas_limit_cap = Some(u64::MAX);
     cfg.disable_block_gas_limit = true;
     cfg.disable_eip3607 = true;
 
-    let mut evm = evm(cfg, block_env(&header), database, limits.time);
-    override_state(&mut evm, &block.overrides)?;
+    let mut evm = evm(cfg, block_env(&header), database, limits.time_limit);
+    override_state(&mut evm, &block.state_overrides)?;
     begin_block(&mut evm, &header).map_err(CallError::from)?;
     let mut evm = evm.with_inspector(LogCollector {
         logs_transfers: simulation.logs_transfers,
@@ -223,16 +228,16 @@ fn simulate_block<'a>(
         let tx = TxEnv {
             gas_limit: gas,
             // revm refuses a nonce of `u64::MAX` even when its nonce check is off.
-            nonce: if simulation.validates { nonce } else { 0 },
+            nonce: if simulation.validates_calls { nonce } else { 0 },
             ..tx_env(spec, &call)?
         };
 
         // As in `eth_call`, a call that pays no fee sees a base fee of zero.
-        let is_free = !simulation.validates && tx.gas_price == 0;
+        let is_free = !simulation.validates_calls && tx.gas_price == 0;
         evm.ctx.block.basefee = if is_free { 0 } else { base_fee };
 
         begin_transaction(&mut evm);
-        evm.inspector.open_frames.clear();
+        evm.inspector.open_frame_logs.clear();
         let execution = evm.inspect_tx(tx);
         let mut executed = execution.map_err(|error| match refusal(error, &evm.ctx, base_fee) {
             EvmRejection::Transaction(why) => SimulationError::Transaction { why, gas },
@@ -269,7 +274,7 @@ fn simulate_block<'a>(
             .map(|(_, log)| LOG_BYTES + 2 * log.data.data.len())
             .sum();
         if !limits
-            .memory
+            .memory_budget
             .take(CALL_BYTES + 2 * output_bytes + log_bytes)
         {
             return Err(SimulationError::TooLarge);
@@ -278,7 +283,7 @@ fn simulate_block<'a>(
         header.gas_used = header.gas_used.saturating_add(gas_used);
         *gas_left = gas_left.saturating_sub(gas_used);
 
-        let tx = unsigned(spec.chain_id(), &call);
+        let tx = unsigned_transaction(spec.chain_id(), &call);
         receipts.push(Receipt {
             failure: None,
             tx_type: tx.tx_type(),
@@ -290,18 +295,18 @@ fn simulate_block<'a>(
             effective_gas_price: tx.effective_gas_price(Some(base_fee)),
         });
         transactions.push((call.from, tx));
-        calls.push(SimulatedCall {
+        calls.push(SimulatedCallResult {
             outcome: call_outcome,
             logs,
-            max_used_gas: max_used_gas.max(gas_used),
-            is_capped: gas < required,
+            gas_before_refunds: max_used_gas.max(gas_used),
+            is_gas_capped: gas < required,
         });
     }
 
     // Complete the header with the results of the calls.
     let database = evm.ctx.journaled_state.database;
     let mut diff = database.diff_with_overrides()?;
-    header.state_root = update_root(simulation.state, &mut diff)?;
+    header.state_root = update_root(simulation.parent_state, &mut diff)?;
     (header.receipts_root, header.logs_bloom) = receipts_root_and_bloom(&receipts);
     let encoded: Vec<Vec<u8>> = transactions
         .iter()
@@ -310,18 +315,18 @@ fn simulate_block<'a>(
     header.transactions_root = ordered_trie_root_encoded(&encoded);
     header.requests_hash = Some(requests_hash(&[]));
 
-    let result = Simulated {
+    let result = SimulatedBlockResult {
         hash: header.hash_slow(),
-        size: ethereum_size(&header, encoded.iter().map(|tx| &tx[..])),
+        size_bytes: ethereum_size(&header, encoded.iter().map(|tx| &tx[..])),
         header,
         transactions,
-        calls,
+        call_results: calls,
     };
     Ok((result, database))
 }
 
 /// Converts a call into a transaction whose signature is all zeros.
-pub fn unsigned(chain_id: u64, call: &CallRequest) -> TxEnvelope {
+pub fn unsigned_transaction(chain_id: u64, call: &CallRequest) -> TxEnvelope {
     let signature = Signature::new(U256::ZERO, U256::ZERO, false);
     let nonce = call.nonce.unwrap_or_default();
     let gas_limit = call.gas.unwrap_or_default();
@@ -381,7 +386,7 @@ pub fn unsigned(chain_id: u64, call: &CallRequest) -> TxEnvelope {
 struct LogCollector {
     logs_transfers: bool,
     /// The logs of each call frame that has not ended, with the innermost frame last.
-    open_frames: Vec<Vec<(u64, Log)>>,
+    open_frame_logs: Vec<Vec<(u64, Log)>>,
     /// The logs of the outermost frame, once it has succeeded.
     finished_logs: Vec<(u64, Log)>,
     /// The index of the next log in the block. As in geth, dropped logs use up their index.
@@ -390,7 +395,7 @@ struct LogCollector {
 
 impl LogCollector {
     fn begin_frame(&mut self, from: Address, to: Address, value: U256) {
-        self.open_frames.push(Vec::new());
+        self.open_frame_logs.push(Vec::new());
         self.transfer(from, to, value);
     }
 
@@ -412,14 +417,14 @@ impl LogCollector {
     }
 
     fn add(&mut self, logs: impl IntoIterator<Item = (u64, Log)>) {
-        self.open_frames
+        self.open_frame_logs
             .last_mut()
             .unwrap_or(&mut self.finished_logs)
             .extend(logs);
     }
 
     fn end_frame(&mut self, succeeded: bool) {
-        let logs = self.open_frames.pop().unwrap_or_default();
+        let logs = self.open_frame_logs.pop().unwrap_or_default();
         if succeeded {
             self.add(logs);
         }

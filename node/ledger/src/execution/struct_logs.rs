@@ -28,15 +28,15 @@ pub trait StepSink {
     fn append(&self, json: &str) -> bool;
 }
 
-struct JsonWriter<'a>(&'a dyn StepSink);
+struct StepJsonWriter<'a>(&'a dyn StepSink);
 
-impl Write for JsonWriter<'_> {
+impl Write for StepJsonWriter<'_> {
     fn write_str(&mut self, json: &str) -> fmt::Result {
         self.0.append(json).then_some(()).ok_or(fmt::Error)
     }
 }
 
-impl JsonWriter<'_> {
+impl StepJsonWriter<'_> {
     /// Writes a member that is a list of hexadecimal strings.
     fn list(&mut self, name: &str, items: impl Iterator<Item = impl fmt::LowerHex>) -> fmt::Result {
         write!(self, r#","{name}":["#)?;
@@ -52,35 +52,35 @@ fn separator(is_first: bool) -> &'static str {
 }
 
 /// What a step needs to remember until its instruction has run.
-struct OpenStep {
-    op: u8,
+struct PendingTraceStep {
+    opcode: u8,
     gas_before: u64,
     /// The top two words of the stack, which are the key and the value of a storage access.
-    operands: [Option<B256>; 2],
+    top_stack_words: [Option<B256>; 2],
 }
 
 /// Traces the instructions of one transaction at a time.
 pub(super) struct StructLogger<'a> {
-    out: JsonWriter<'a>,
+    out: StepJsonWriter<'a>,
     options: GethDefaultTracingOptions,
     step_count: u64,
-    open_step: Option<OpenStep>,
+    pending_step: Option<PendingTraceStep>,
     /// The refund counter in each running frame, its callers included. revm counts per frame.
     refund_by_frame: Vec<i64>,
     /// The slots that each contract has touched. Each slot is also written to the sink, so the
     /// sink's limit bounds this map.
-    storage: BTreeMap<Address, BTreeMap<B256, B256>>,
+    touched_storage: BTreeMap<Address, BTreeMap<B256, B256>>,
 }
 
 impl<'a> StructLogger<'a> {
     pub(super) fn new(options: GethDefaultTracingOptions, sink: &'a dyn StepSink) -> Self {
         Self {
-            out: JsonWriter(sink),
+            out: StepJsonWriter(sink),
             options,
             step_count: 0,
-            open_step: None,
+            pending_step: None,
             refund_by_frame: Vec::new(),
-            storage: BTreeMap::new(),
+            touched_storage: BTreeMap::new(),
         }
     }
 
@@ -131,10 +131,10 @@ impl<'a> StructLogger<'a> {
         }
 
         let operands = [0, 1].map(|index| stack.peek(index).ok().map(B256::from));
-        self.open_step = Some(OpenStep {
-            op,
+        self.pending_step = Some(PendingTraceStep {
+            opcode: op,
             gas_before: gas,
-            operands,
+            top_stack_words: operands,
         });
         self.step_count += 1;
         Ok(())
@@ -146,11 +146,11 @@ impl<'a> StructLogger<'a> {
         interpreter: &mut Interpreter,
         context: &EvmContext<'_>,
     ) -> fmt::Result {
-        let Some(OpenStep {
-            op,
+        let Some(PendingTraceStep {
+            opcode: op,
             gas_before,
-            operands: [key, value],
-        }) = self.open_step.take()
+            top_stack_words: [key, value],
+        }) = self.pending_step.take()
         else {
             return Ok(());
         };
@@ -188,7 +188,7 @@ impl<'a> StructLogger<'a> {
 
     /// Records a slot, and writes all the slots that the contract has touched.
     fn touch(&mut self, contract: Address, key: B256, value: B256) -> fmt::Result {
-        let slots = self.storage.entry(contract).or_default();
+        let slots = self.touched_storage.entry(contract).or_default();
         slots.insert(key, value);
         self.out.write_str(r#","storage":{"#)?;
         for (index, (key, value)) in slots.iter().enumerate() {

@@ -1,12 +1,12 @@
 //! Executions under a tracer, bounded in time and memory.
 //!
-//! [`Replay`] executes the transactions of a block again, on the state before it, and traces those
+//! [`BlockReplay`] executes the transactions of a block again, on the state before it, and traces those
 //! that the caller picks. [`trace_call`] traces a client's call. The tracers are those of
 //! `revm-inspectors`, with geth's output formats. The exception is the default tracer: its steps go
 //! to the [`StepSink`], and its result contains no steps.
 //!
 //! What a tracer records can be a thousand times as large as the transaction, and the library
-//! bounds only a part of it. A [`MemoryGuard`] therefore runs before each tracer: it counts an
+//! bounds only a part of it. A [`TraceMemoryGuard`] therefore runs before each tracer: it counts an
 //! upper bound of what will be recorded, and ends the execution when [`TraceMemory`] is exhausted.
 //! Time is bounded as for any execution ([`super::deadline`]).
 
@@ -59,9 +59,9 @@ pub trait TraceMemory: StepSink {
 #[derive(Clone, Copy)]
 pub struct TraceLimits<'a> {
     /// Time for the execution.
-    pub time: &'a dyn TimeLimit,
+    pub time_limit: &'a dyn TimeLimit,
     /// Memory for what the tracer records.
-    pub memory: &'a dyn TraceMemory,
+    pub memory_budget: &'a dyn TraceMemory,
 }
 
 /// Why there is no trace.
@@ -126,12 +126,12 @@ const CALL_BYTES: usize = 2_048;
 const LEVEL_BYTES: usize = 16;
 
 /// Counts what a tracer is about to record, and stops the execution when that is too much.
-pub(super) struct MemoryGuard<'a> {
-    memory: &'a dyn TraceMemory,
+pub(super) struct TraceMemoryGuard<'a> {
+    memory_budget: &'a dyn TraceMemory,
     /// Whether the library's tracer records each step, with its memory and hashed data.
     records_steps: bool,
     /// The default tracer, which runs in place of the library's.
-    logger: Option<StructLogger<'a>>,
+    struct_logger: Option<StructLogger<'a>>,
     /// Slots that each contract has touched.
     touched_slots: BTreeMap<Address, BTreeSet<U256>>,
     is_memory_exhausted: bool,
@@ -155,10 +155,10 @@ fn selfdestruct_to_self(
     (Address::from_word(B256::from(beneficiary)) == contract).then_some((contract, balance))
 }
 
-impl MemoryGuard<'_> {
+impl TraceMemoryGuard<'_> {
     /// Reserves memory for the library's tracer. The default tracer is bounded by its sink instead.
     fn take(&mut self, bytes: usize) {
-        self.is_memory_exhausted |= self.logger.is_none() && !self.memory.take(bytes);
+        self.is_memory_exhausted |= self.struct_logger.is_none() && !self.memory_budget.take(bytes);
     }
 
     /// Reserves an upper bound of the memory that the record of the next instruction needs.
@@ -186,10 +186,10 @@ impl MemoryGuard<'_> {
     }
 }
 
-impl<'a> Inspector<EvmContext<'a>> for MemoryGuard<'_> {
+impl<'a> Inspector<EvmContext<'a>> for TraceMemoryGuard<'_> {
     fn step(&mut self, interpreter: &mut Interpreter, context: &mut EvmContext<'a>) {
         self.selfdestruct_to_self = selfdestruct_to_self(interpreter, context);
-        if let Some(logger) = &mut self.logger
+        if let Some(logger) = &mut self.struct_logger
             && !self.is_memory_exhausted
         {
             self.is_memory_exhausted = logger.before(interpreter, context).is_err();
@@ -206,7 +206,7 @@ impl<'a> Inspector<EvmContext<'a>> for MemoryGuard<'_> {
     }
 
     fn step_end(&mut self, interpreter: &mut Interpreter, context: &mut EvmContext<'a>) {
-        if let Some(logger) = &mut self.logger {
+        if let Some(logger) = &mut self.struct_logger {
             self.is_memory_exhausted |= logger.after(interpreter, context).is_err();
         }
 
@@ -250,7 +250,7 @@ impl<'a> Inspector<EvmContext<'a>> for MemoryGuard<'_> {
 }
 
 /// A tracer behind its guard.
-pub(super) type GuardedTracer<'a> = (MemoryGuard<'a>, DebugInspector);
+pub(super) type GuardedTracer<'a> = (TraceMemoryGuard<'a>, DebugInspector);
 
 /// Creates the tracer that `options` names, together with its guard.
 fn guarded_tracer(
@@ -270,10 +270,10 @@ fn guarded_tracer(
     }
 
     let tracer = DebugInspector::new(options).map_err(|error| tracer_error(&error))?;
-    let guard = MemoryGuard {
-        memory,
+    let guard = TraceMemoryGuard {
+        memory_budget: memory,
         records_steps,
-        logger,
+        struct_logger: logger,
         touched_slots: BTreeMap::new(),
         is_memory_exhausted: false,
         selfdestruct_to_self: None,
@@ -307,7 +307,7 @@ fn trace_transaction(
     let (guard, tracer) = &mut evm.inspector;
     guard.is_memory_exhausted = false;
     guard.touched_slots.clear();
-    if let Some(logger) = &mut guard.logger {
+    if let Some(logger) = &mut guard.struct_logger {
         logger.reset();
     }
     tracer.fuse().map_err(|error| tracer_error(&error))?;
@@ -324,7 +324,7 @@ fn trace_transaction(
     }
 
     // The default tracer has already written its steps to the sink.
-    if evm.inspector.0.logger.is_some() {
+    if evm.inspector.0.struct_logger.is_some() {
         let frame = DefaultFrame {
             failed: !executed.result.is_success(),
             gas: executed.result.tx_gas_used(),
@@ -354,7 +354,7 @@ fn trace_transaction(
 }
 
 /// A block that is executed again, transaction by transaction.
-pub struct Replay<'a> {
+pub struct BlockReplay<'a> {
     evm: Evm<'a, GuardedTracer<'a>>,
     base_fee: u64,
     block_hash: B256,
@@ -363,7 +363,7 @@ pub struct Replay<'a> {
     next_tx_index: usize,
 }
 
-impl<'a> Replay<'a> {
+impl<'a> BlockReplay<'a> {
     /// Starts the block with this header; `state` is the state before the block.
     ///
     /// # Errors
@@ -375,12 +375,13 @@ impl<'a> Replay<'a> {
         options: GethDebugTracingOptions,
         limits: TraceLimits<'a>,
     ) -> Result<Self, TraceError> {
-        let tracer = guarded_tracer(options, limits.memory)?;
+        let tracer = guarded_tracer(options, limits.memory_budget)?;
         let rules = BlockRules::of(spec, header, state)?;
 
         let cfg = cfg(spec, &rules);
         let block = block_env(header);
-        let mut evm = evm(cfg, block, BlockState::new(state), limits.time).with_inspector(tracer);
+        let mut evm =
+            evm(cfg, block, BlockState::new(state), limits.time_limit).with_inspector(tracer);
         begin_block(&mut evm, header)?;
         Ok(Self {
             evm,
@@ -469,8 +470,8 @@ pub fn trace_call(
     limits: TraceLimits<'_>,
     diff: Option<&mut parity::StateDiff>,
 ) -> Result<GethTrace, TraceError> {
-    let tracer = guarded_tracer(options, limits.memory)?;
-    let session = CallSession::new(spec, header, state, request, overrides, limits.time)?;
+    let tracer = guarded_tracer(options, limits.memory_budget)?;
+    let session = CallSession::new(spec, header, state, request, overrides, limits.time_limit)?;
     let gas_limit = request.gas.unwrap_or(gas_cap).min(gas_cap);
     let base_fee = session.base_fee;
     let tx = TxEnv {

@@ -24,7 +24,7 @@ fn stored(receipts: &[Receipt]) -> Vec<Receipt> {
 }
 
 #[test]
-fn the_encoding_of_failures_is_pinned() {
+fn transaction_failure_reasons_match_their_golden_bytes_and_round_trip() {
     let receipts = [
         None,
         Some(Failure::Halted),
@@ -35,13 +35,13 @@ fn the_encoding_of_failures_is_pinned() {
     let encoded = encode(&receipts).unwrap();
     assert_eq!(hex::encode(&encoded), "02000000000101000000ab");
     let mut read = stored(&receipts);
-    assert!(are_missing(&read) && encode(&read).is_none());
+    assert!(has_missing_failures(&read) && encode(&read).is_none());
     assert!(attach(&mut read, &encoded));
     assert_eq!(read, receipts);
 }
 
 #[test]
-fn failures_that_do_not_match_the_block_are_refused() {
+fn stored_failure_reasons_that_are_malformed_or_do_not_match_the_blocks_receipts_are_refused() {
     let long = borsh::to_vec(&vec![Failure::Reverted(vec![0; MAX_REVERT_BYTES + 1])]).unwrap();
     let mut receipts = stored(&[receipt(Some(Failure::Halted))]);
     for bad in [
@@ -54,12 +54,12 @@ fn failures_that_do_not_match_the_block_are_refused() {
         &hex::encode(long),
     ] {
         assert!(!attach(&mut receipts, &hex::decode(bad).unwrap()), "{bad}");
-        assert!(are_missing(&receipts));
+        assert!(has_missing_failures(&receipts));
     }
 }
 
 #[test]
-fn a_block_keeps_the_failures_that_fit() {
+fn revert_data_is_truncated_and_stored_only_up_to_a_size_limit_per_block() {
     let receipts = vec![receipt(Some(Failure::reverted(&[7; 3 * MAX_REVERT_BYTES]))); 3_000];
     let mut read = stored(&receipts);
     assert!(attach(&mut read, &encode(&receipts).unwrap()));

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn a_slot_holds_a_schedule() {
+fn a_fork_schedule_round_trips_through_one_storage_slot() {
     assert_eq!(from_slot(U256::ZERO), ForkSchedule::default());
     let next = ForkActivation {
         fork: Fork(3),

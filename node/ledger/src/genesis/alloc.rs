@@ -8,7 +8,7 @@ use alloy_primitives::{Address, B256, Bytes, U256, keccak256};
 use serde_json::{Map, Value};
 
 use super::{
-    FaultCollector, FieldFault, GenesisError, address_of_text, bytes_of, number_of, u64_of,
+    FieldFault, GenesisError, GenesisFaultCollector, address_of_text, bytes_of, number_of, u64_of,
     word_of, word_of_text,
 };
 use crate::{
@@ -54,7 +54,7 @@ pub fn read_address(name: &str) -> Result<Address, FieldFault> {
 /// # Errors
 /// When fields are missing or wrong; the error lists all of them.
 pub fn read_account(name: &str, entry: &Map<String, Value>) -> Result<AllocAccount, GenesisError> {
-    let mut faults = FaultCollector::default();
+    let mut faults = GenesisFaultCollector::default();
     let path = format!("alloc.{name}");
     let account = faults
         .checked(&path, address_of_text(name))
@@ -75,7 +75,7 @@ pub fn read_slot(name: &str, value: &Value) -> Result<Option<(B256, U256)>, Fiel
 }
 
 /// Reads `alloc` into accounts, storage and code.
-pub(super) fn read(root: &Value, faults: &mut FaultCollector) -> StateDiff {
+pub(super) fn read(root: &Value, faults: &mut GenesisFaultCollector) -> StateDiff {
     let mut diff = StateDiff::default();
     let mut total_supply = U256::ZERO;
     let Some(alloc) = root.get("alloc") else {
@@ -138,7 +138,7 @@ fn read_account_fields(
     address: Address,
     entry: &Map<String, Value>,
     path: &str,
-    faults: &mut FaultCollector,
+    faults: &mut GenesisFaultCollector,
 ) -> AllocAccount {
     let mut account = Account::default();
     let mut code = Bytes::new();
@@ -185,7 +185,7 @@ fn read_account_fields(
 fn read_storage(
     entry: &Map<String, Value>,
     path: &str,
-    faults: &mut FaultCollector,
+    faults: &mut GenesisFaultCollector,
 ) -> BTreeMap<B256, U256> {
     let mut slots = BTreeMap::new();
     let Some(storage) = entry.get("storage").filter(|value| !value.is_null()) else {

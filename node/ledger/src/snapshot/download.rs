@@ -12,26 +12,26 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use super::{
     Key, MAX_CODES, Part, PartRequest, Prefix,
     verify::{
-        ExpectedNode, PartCheck, PartContents, PartError, VerifiedPart, expected_root,
-        parse_child_node,
+        ExpectedNode, PartContents, StatePartCheck, StatePartError, VerifiedStatePart,
+        expected_root, parse_child_node,
     },
 };
-use crate::state::{BUCKET_LEAVES, Branch, BranchKey, Child, StateDiff, branch_node};
+use crate::state::{BUCKET_LEAVES, BranchChild, BranchKey, StateDiff, TrieBranch, branch_node};
 
 /// Progress of a download.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Progress {
     /// Accounts that arrived.
-    pub accounts: u64,
+    pub received_accounts: u64,
     /// Slots that arrived.
-    pub slots: u64,
+    pub received_slots: u64,
     /// The completed share of the account trie, in units of 2^-32. Keys are hashes and thus evenly
     /// spread, so this is also the share of the accounts.
-    pub share: u64,
+    pub completed_share_q32: u64,
 }
 
 impl Progress {
-    /// The value of [`Progress::share`] when the account trie is complete.
+    /// The value of [`Progress::completed_share_q32`] when the account trie is complete.
     pub const WHOLE: u64 = 1 << 32;
 }
 
@@ -57,12 +57,12 @@ pub struct Download {
     /// The requests to send, as a stack, each with the node that its answer must hash to.
     queued_requests: Vec<(PartRequest, ExpectedNode)>,
     /// The requests that were sent, and have no accepted answer yet.
-    open_requests: BTreeMap<PartRequest, ExpectedNode>,
+    in_flight_requests: BTreeMap<PartRequest, ExpectedNode>,
     /// The hashes of the codes to request.
     queued_code_hashes: BTreeSet<Key>,
-    upper_branches: BTreeMap<TriePath, UpperBranch>,
+    branch_nodes: BTreeMap<TriePath, UpperBranch>,
     /// The number of leaves in each part below an upper branch.
-    leaf_counts: BTreeMap<TriePath, u64>,
+    leaf_count_by_part: BTreeMap<TriePath, u64>,
     progress: Progress,
 }
 
@@ -71,15 +71,15 @@ impl Download {
     pub fn new(state_root: B256) -> Self {
         let mut download = Self {
             queued_requests: Vec::new(),
-            open_requests: BTreeMap::new(),
+            in_flight_requests: BTreeMap::new(),
             queued_code_hashes: BTreeSet::new(),
-            upper_branches: BTreeMap::new(),
-            leaf_counts: BTreeMap::new(),
+            branch_nodes: BTreeMap::new(),
+            leaf_count_by_part: BTreeMap::new(),
             progress: Progress::default(),
         };
 
         if state_root == EMPTY_ROOT_HASH {
-            download.progress.share = Progress::WHOLE;
+            download.progress.completed_share_q32 = Progress::WHOLE;
         } else {
             let root = PartRequest::Accounts(Prefix::default());
             download
@@ -94,8 +94,8 @@ impl Download {
         self.progress
     }
 
-    /// Returns the next request to send. Pass its answer to [`Download::take`], or requeue it with
-    /// [`Download::give_back`].
+    /// Returns the next request to send. Pass its answer to [`Download::verify_and_accept`], or requeue it with
+    /// [`Download::requeue`].
     pub fn next_request(&mut self) -> Option<PartRequest> {
         // Code is requested in full batches, or when nothing else is queued.
         let is_code_next =
@@ -117,13 +117,13 @@ impl Download {
             self.queued_requests.pop()?
         };
 
-        self.open_requests.insert(request.clone(), expected);
+        self.in_flight_requests.insert(request.clone(), expected);
         Some(request)
     }
 
     /// Requeues a request that got no valid answer.
-    pub fn give_back(&mut self, request: PartRequest) {
-        let Some(expected) = self.open_requests.remove(&request) else {
+    pub fn requeue(&mut self, request: PartRequest) {
+        let Some(expected) = self.in_flight_requests.remove(&request) else {
             return;
         };
         match request {
@@ -134,23 +134,23 @@ impl Download {
 
     /// Queues all open requests again: after a restart their answers are lost.
     pub fn restart(&mut self) {
-        for (request, _) in self.open_requests.clone() {
-            self.give_back(request);
+        for (request, _) in self.in_flight_requests.clone() {
+            self.requeue(request);
         }
     }
 
     /// Returns whether all parts have arrived, so that only [`Download::finish`] remains.
     pub fn is_complete(&self) -> bool {
         self.queued_requests.is_empty()
-            && self.open_requests.is_empty()
+            && self.in_flight_requests.is_empty()
             && self.queued_code_hashes.is_empty()
     }
 
     /// Returns the check for the answer to a request; `None` if the request is not open.
-    pub fn check(&self, request: &PartRequest) -> Option<PartCheck> {
-        Some(PartCheck {
+    pub fn check(&self, request: &PartRequest) -> Option<StatePartCheck> {
+        Some(StatePartCheck {
             request: request.clone(),
-            expected: self.open_requests.get(request)?.clone(),
+            expected_node: self.in_flight_requests.get(request)?.clone(),
         })
     }
 
@@ -158,12 +158,12 @@ impl Download {
     ///
     /// # Errors
     /// When the answer is wrong: nothing changes then, and the request is still open.
-    pub fn take(
+    pub fn verify_and_accept(
         &mut self,
         request: &PartRequest,
         part: Part,
         has_code: &dyn Fn(&B256) -> bool,
-    ) -> Result<StateDiff, PartError> {
+    ) -> Result<StateDiff, StatePartError> {
         match self.check(request) {
             Some(check) => Ok(self.accept(check.verify(part)?, has_code)),
             None => Ok(StateDiff::default()), // answered by another peer
@@ -173,17 +173,21 @@ impl Download {
     /// Closes the request of a verified part, and returns the diff to write to the store. The diff
     /// is empty if the request is not open. Parts may be accepted in any order. `has_code` says
     /// whether the store already has a code.
-    pub fn accept(&mut self, part: VerifiedPart, has_code: &dyn Fn(&B256) -> bool) -> StateDiff {
-        let VerifiedPart {
+    pub fn accept(
+        &mut self,
+        part: VerifiedStatePart,
+        has_code: &dyn Fn(&B256) -> bool,
+    ) -> StateDiff {
+        let VerifiedStatePart {
             check,
             diff,
             contents,
         } = part;
         // A part that was verified for another state root proves nothing here.
-        if self.open_requests.get(&check.request) != Some(&check.expected) {
+        if self.in_flight_requests.get(&check.request) != Some(&check.expected_node) {
             return StateDiff::default();
         }
-        self.open_requests.remove(&check.request);
+        self.in_flight_requests.remove(&check.request);
 
         match contents {
             PartContents::Accounts { prefix, summary } => {
@@ -200,9 +204,10 @@ impl Download {
                 self.queued_code_hashes.extend(missing_codes);
 
                 let leaves = diff.accounts.len() as u64;
-                self.progress.accounts += leaves;
-                self.progress.slots += summary.slot_count;
-                self.progress.share += Progress::WHOLE >> (4 * prefix.0.len()).min(63);
+                self.progress.received_accounts += leaves;
+                self.progress.received_slots += summary.slot_count;
+                self.progress.completed_share_q32 +=
+                    Progress::WHOLE >> (4 * prefix.0.len()).min(63);
                 self.record_leaf_count(None, &prefix, leaves);
             }
             PartContents::Slots {
@@ -210,7 +215,7 @@ impl Download {
                 prefix,
                 leaves,
             } => {
-                self.progress.slots += leaves;
+                self.progress.received_slots += leaves;
                 self.record_leaf_count(Some(account), &prefix, leaves);
             }
             PartContents::Code { missing } => self.queued_code_hashes.extend(missing),
@@ -227,7 +232,8 @@ impl Download {
     /// Records the number of leaves in a part, which the branch above it needs.
     fn record_leaf_count(&mut self, account: Option<Key>, prefix: &Prefix, leaves: u64) {
         if !prefix.0.is_empty() {
-            self.leaf_counts.insert((account, prefix.clone()), leaves);
+            self.leaf_count_by_part
+                .insert((account, prefix.clone()), leaves);
         }
     }
 
@@ -245,7 +251,7 @@ impl Download {
             // share is complete.
             let share = |length: usize| Progress::WHOLE >> (4 * length).min(63);
             let share_of_children = share(path.0.len() + 1) * children.len() as u64;
-            self.progress.share += share(prefix.0.len()) - share_of_children;
+            self.progress.completed_share_q32 += share(prefix.0.len()) - share_of_children;
         }
 
         // The queue is a stack, so push in reverse to request the children in ascending order.
@@ -261,7 +267,7 @@ impl Download {
             };
             self.queued_requests.push((request, node.clone()));
         }
-        self.upper_branches
+        self.branch_nodes
             .insert((account, path), UpperBranch { prefix, children });
     }
 
@@ -274,31 +280,37 @@ impl Download {
 
         let mut diff = StateDiff::default();
         let mut upper_branches: Vec<(TriePath, UpperBranch)> =
-            self.upper_branches.into_iter().collect();
+            self.branch_nodes.into_iter().collect();
         // Go from the longest paths up, because a branch needs the leaf counts of the branches
         // below it.
         upper_branches.sort_unstable_by_key(|((_, path), _)| std::cmp::Reverse(path.0.len()));
         for ((account, path), upper) in upper_branches {
-            let children: Vec<(u8, Child)> = upper
+            let children: Vec<(u8, BranchChild)> = upper
                 .children
                 .iter()
                 .map(|(nibble, node)| {
                     let mut below = path.clone();
                     below.0.push(*nibble);
-                    let leaves = self.leaf_counts.get(&(account, below));
+                    let leaves = self.leaf_count_by_part.get(&(account, below));
                     let leaves = *leaves.expect("every part below a branch has arrived");
                     let node =
                         parse_child_node(node).expect("the nodes were checked when they arrived");
-                    (*nibble, Child { leaves, node })
+                    (
+                        *nibble,
+                        BranchChild {
+                            leaf_count: leaves,
+                            node,
+                        },
+                    )
                 })
                 .collect();
 
-            let leaves: u64 = children.iter().map(|(_, child)| child.leaves).sum();
+            let leaves: u64 = children.iter().map(|(_, child)| child.leaf_count).sum();
             let nodes: Vec<(u8, RlpNode)> = children
                 .iter()
                 .map(|(nibble, child)| (*nibble, child.node.clone()))
                 .collect();
-            self.leaf_counts
+            self.leaf_count_by_part
                 .insert((account, upper.prefix.clone()), leaves);
 
             // No branch is stored over a subtrie that is small enough to be a bucket.
@@ -310,11 +322,14 @@ impl Download {
                 .nibbles()
                 .expect("paths were checked when they arrived");
             let account = account.map(B256::from);
-            let mut store = |prefix: Nibbles, branch: Branch| {
-                let key = BranchKey { account, prefix };
+            let mut store = |prefix: Nibbles, branch: TrieBranch| {
+                let key = BranchKey {
+                    storage_trie_account: account,
+                    prefix,
+                };
                 diff.branches.insert(key, Some(Arc::new(branch)));
             };
-            store(path, Branch::new(children));
+            store(path, TrieBranch::new(children));
 
             // Prefixes between the one asked for and the branch node have one child each.
             for length in upper.prefix.0.len()..path.len() {
@@ -322,7 +337,13 @@ impl Download {
                 let nibble = path.get_unchecked(length);
                 store(
                     path.slice(..length),
-                    Branch::new([(nibble, Child { leaves, node })]),
+                    TrieBranch::new([(
+                        nibble,
+                        BranchChild {
+                            leaf_count: leaves,
+                            node,
+                        },
+                    )]),
                 );
             }
         }

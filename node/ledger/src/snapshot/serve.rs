@@ -3,7 +3,9 @@
 use alloy_primitives::B256;
 use alloy_trie::{EMPTY_ROOT_HASH, Nibbles};
 
-use super::{AccountPart, MAX_CODES, Part, PartLimits, PartRequest, Prefix, SlotPart, slot_part};
+use super::{
+    AccountPart, MAX_CODES, Part, PartRequest, Prefix, SlotPart, StatePartLimits, slot_part,
+};
 use crate::state::{BranchKey, FIRST_KEY, FlatState, LAST_KEY, StateError, range_of};
 
 /// Approximate size of a slot in an answer, bytes.
@@ -16,18 +18,18 @@ const SLOT_BYTES: usize = 48;
 pub fn read_part(
     state: &dyn FlatState,
     request: &PartRequest,
-    limits: PartLimits,
+    limits: StatePartLimits,
 ) -> Result<Option<Part>, StateError> {
     let (account, prefix) = match request {
         PartRequest::Accounts(prefix) => (None, prefix),
         PartRequest::Slots { account, prefix } => (Some(B256::from(*account)), prefix),
-        PartRequest::Code(hashes) => return read_codes(state, hashes, limits.code_bytes),
+        PartRequest::Code(hashes) => return read_codes(state, hashes, limits.max_code_bytes),
     };
     let Some(prefix) = prefix.nibbles() else {
         return Ok(None);
     };
 
-    if let Some(part) = branch_below(state, account, prefix, limits.leaves)? {
+    if let Some(part) = branch_below(state, account, prefix, limits.max_leaves)? {
         return Ok(Some(part));
     }
 
@@ -47,16 +49,21 @@ fn branch_below(
     max_leaves: u64,
 ) -> Result<Option<Part>, StateError> {
     loop {
-        let Some(branch) = state.branch(&BranchKey { account, prefix })? else {
+        let Some(branch) = state.branch(&BranchKey {
+            storage_trie_account: account,
+            prefix,
+        })?
+        else {
             return Ok(None);
         };
-        if branch.leaves() <= max_leaves {
+        if branch.leaf_count() <= max_leaves {
             return Ok(None);
         }
 
         let mut children = branch.children();
         if children.len() > 1 {
-            let node = |(nibble, child): (u8, &crate::state::Child)| (nibble, child.node.to_vec());
+            let node =
+                |(nibble, child): (u8, &crate::state::BranchChild)| (nibble, child.node.to_vec());
             return Ok(Some(Part::Branch {
                 path: Prefix::of(&prefix),
                 children: children.map(node).collect(),
@@ -76,7 +83,7 @@ fn read_accounts(
     state: &dyn FlatState,
     first: B256,
     last: B256,
-    limits: PartLimits,
+    limits: StatePartLimits,
 ) -> Result<Vec<AccountPart>, StateError> {
     let mut accounts = Vec::new();
     let mut with_storage = Vec::new();
@@ -86,21 +93,21 @@ fn read_accounts(
             with_storage.push((accounts.len(), key));
         }
         accounts.push(AccountPart {
-            key: key.0,
-            account: account.encode(),
+            hashed_address: key.0,
+            encoded_account: account.encode(),
             slots: (!has_storage).then(Vec::new),
         });
     })?;
 
-    let mut remaining_slots = limits.storage_bytes / SLOT_BYTES;
+    let mut remaining_slots = limits.max_storage_bytes / SLOT_BYTES;
     for (index, account) in with_storage {
         let prefix = Nibbles::new();
         let root = BranchKey {
-            account: Some(account),
+            storage_trie_account: Some(account),
             prefix,
         };
         // A storage trie without a stored root branch has only a few slots.
-        let slot_count = state.branch(&root)?.map_or(0, |branch| branch.leaves());
+        let slot_count = state.branch(&root)?.map_or(0, |branch| branch.leaf_count());
         if slot_count > remaining_slots as u64 || remaining_slots == 0 {
             continue;
         }

@@ -12,7 +12,7 @@ use crate::state::{Account, BranchKey, StateDiff, branch_node, built_node};
 /// Why an answer is rejected. The peer that gave it is at fault, unless that peer has a different
 /// state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum PartError {
+pub enum StatePartError {
     /// The answer is of another kind than the request.
     #[error("the response type does not match the request")]
     Kind,
@@ -29,15 +29,15 @@ pub(super) type ExpectedNode = Vec<u8>;
 
 /// An open request of a [`Download`](super::Download), with what its answer must hash to.
 #[derive(Clone, Debug)]
-pub struct PartCheck {
+pub struct StatePartCheck {
     pub(super) request: PartRequest,
-    pub(super) expected: ExpectedNode,
+    pub(super) expected_node: ExpectedNode,
 }
 
 /// An answer that has passed its check, for [`Download::accept`](super::Download::accept).
 #[derive(Debug)]
-pub struct VerifiedPart {
-    pub(super) check: PartCheck,
+pub struct VerifiedStatePart {
+    pub(super) check: StatePartCheck,
     pub(super) diff: StateDiff,
     pub(super) contents: PartContents,
 }
@@ -67,7 +67,7 @@ pub(super) enum PartContents {
     },
 }
 
-impl PartCheck {
+impl StatePartCheck {
     /// Returns the request to send.
     pub fn request(&self) -> &PartRequest {
         &self.request
@@ -77,9 +77,9 @@ impl PartCheck {
     ///
     /// # Errors
     /// When the answer is wrong.
-    pub fn verify(self, part: Part) -> Result<VerifiedPart, PartError> {
+    pub fn verify(self, part: Part) -> Result<VerifiedStatePart, StatePartError> {
         let mut diff = StateDiff::default();
-        let expected = &self.expected;
+        let expected = &self.expected_node;
         let branch = |account, prefix: Prefix, path: Prefix, children: Vec<(u8, Vec<u8>)>| {
             check_branch(&prefix, expected, &path, &children).map(|()| PartContents::Branch {
                 account,
@@ -91,12 +91,12 @@ impl PartCheck {
 
         let contents = match (self.request.clone(), part) {
             (PartRequest::Accounts(prefix), Part::Accounts(accounts)) => {
-                let nibbles = prefix.nibbles().ok_or(PartError::Malformed)?;
+                let nibbles = prefix.nibbles().ok_or(StatePartError::Malformed)?;
                 let summary = verify_accounts(&nibbles, expected, accounts, &mut diff)?;
                 PartContents::Accounts { prefix, summary }
             }
             (PartRequest::Slots { account, prefix }, Part::Slots(slots)) => {
-                let nibbles = prefix.nibbles().ok_or(PartError::Malformed)?;
+                let nibbles = prefix.nibbles().ok_or(StatePartError::Malformed)?;
                 let leaves = verify_slots(account.into(), &nibbles, expected, slots, &mut diff)?;
                 PartContents::Slots {
                     account,
@@ -113,10 +113,10 @@ impl PartCheck {
             (PartRequest::Slots { account, prefix }, Part::Branch { path, children }) => {
                 branch(Some(account), prefix, path, children)?
             }
-            _ => return Err(PartError::Kind),
+            _ => return Err(StatePartError::Kind),
         };
 
-        Ok(VerifiedPart {
+        Ok(VerifiedStatePart {
             check: self,
             diff,
             contents,
@@ -158,25 +158,28 @@ fn verify_accounts(
     expected: &ExpectedNode,
     accounts: Vec<AccountPart>,
     diff: &mut StateDiff,
-) -> Result<AccountsSummary, PartError> {
+) -> Result<AccountsSummary, StatePartError> {
     let mut summary = AccountsSummary::default();
     let mut leaves = Vec::with_capacity(accounts.len());
     for part in accounts {
-        let account = Account::decode(&part.account).map_err(|_| PartError::Malformed)?;
-        if account.encode() != part.account {
-            return Err(PartError::Malformed);
+        let account =
+            Account::decode(&part.encoded_account).map_err(|_| StatePartError::Malformed)?;
+        if account.encode() != part.encoded_account {
+            return Err(StatePartError::Malformed);
         }
 
-        let key = B256::from(part.key);
+        let key = B256::from(part.hashed_address);
         if account.has_code() {
             summary.code_hashes.insert(account.code_hash.0);
         }
 
         match part.slots {
-            None if account.storage_root == EMPTY_ROOT_HASH => return Err(PartError::Malformed),
+            None if account.storage_root == EMPTY_ROOT_HASH => {
+                return Err(StatePartError::Malformed);
+            }
             None => summary
                 .missing_storage
-                .push((part.key, expected_root(account.storage_root))),
+                .push((part.hashed_address, expected_root(account.storage_root))),
             Some(slots) => {
                 let root = expected_root(account.storage_root);
                 summary.slot_count += verify_slots(key, &Nibbles::new(), &root, slots, diff)?;
@@ -197,7 +200,7 @@ fn verify_slots(
     expected: &ExpectedNode,
     slots: Vec<SlotPart>,
     diff: &mut StateDiff,
-) -> Result<u64, PartError> {
+) -> Result<u64, StatePartError> {
     if slots.is_empty() && *expected == expected_root(EMPTY_ROOT_HASH) {
         return Ok(0);
     }
@@ -205,7 +208,7 @@ fn verify_slots(
     for (key, bytes) in slots {
         let is_canonical = bytes.len() <= 32 && bytes.first().is_some_and(|first| *first != 0);
         if !is_canonical {
-            return Err(PartError::Malformed);
+            return Err(StatePartError::Malformed);
         }
         leaves.push((B256::from(key), U256::from_be_slice(&bytes)));
     }
@@ -223,14 +226,14 @@ fn verify_codes(
     hashes: &[Key],
     codes: Vec<Vec<u8>>,
     diff: &mut StateDiff,
-) -> Result<Vec<Key>, PartError> {
+) -> Result<Vec<Key>, StatePartError> {
     let remaining_hashes = hashes.get(codes.len()..).filter(|_| !codes.is_empty());
-    let remaining_hashes = remaining_hashes.ok_or(PartError::Malformed)?;
+    let remaining_hashes = remaining_hashes.ok_or(StatePartError::Malformed)?;
 
     for (hash, code) in hashes.iter().zip(codes) {
         let hash = B256::from(*hash);
         if keccak256(&code) != hash {
-            return Err(PartError::Hash);
+            return Err(StatePartError::Hash);
         }
         diff.code.insert(hash, Bytes::from(code));
     }
@@ -244,7 +247,7 @@ fn verify_leaves<V: crate::state::Value>(
     expected: &ExpectedNode,
     leaves: &[(B256, V)],
     diff: &mut StateDiff,
-) -> Result<(), PartError> {
+) -> Result<(), StatePartError> {
     // If the keys ascend, all of them have the prefix when the first and the last have it.
     let has_prefix = |(key, _): &(B256, V)| Nibbles::unpack(key).starts_with(prefix);
     let is_ascending = leaves.windows(2).all(|pair| pair[0].0 < pair[1].0);
@@ -254,15 +257,21 @@ fn verify_leaves<V: crate::state::Value>(
         .chain(leaves.last())
         .all(has_prefix);
     if !is_ascending || !is_in_range {
-        return Err(PartError::Malformed);
+        return Err(StatePartError::Malformed);
     }
 
     let mut branches = Vec::new();
     let node = built_node(prefix, leaves, &mut |prefix, branch| {
-        branches.push((BranchKey { account, prefix }, branch));
+        branches.push((
+            BranchKey {
+                storage_trie_account: account,
+                prefix,
+            },
+            branch,
+        ));
     });
     if node.is_none_or(|node| node[..] != expected[..]) {
-        return Err(PartError::Hash);
+        return Err(StatePartError::Hash);
     }
     diff.branches.extend(branches);
     Ok(())
@@ -275,25 +284,25 @@ fn check_branch(
     expected: &ExpectedNode,
     path: &Prefix,
     children: &[(u8, Vec<u8>)],
-) -> Result<(), PartError> {
-    let prefix = prefix.nibbles().ok_or(PartError::Malformed)?;
-    let path = path.nibbles().ok_or(PartError::Malformed)?;
+) -> Result<(), StatePartError> {
+    let prefix = prefix.nibbles().ok_or(StatePartError::Malformed)?;
+    let path = path.nibbles().ok_or(StatePartError::Malformed)?;
 
     let is_ascending = children.windows(2).all(|pair| pair[0].0 < pair[1].0);
     let has_valid_children = children.len() > 1 && children.iter().all(|(nibble, _)| *nibble < 16);
     if !path.starts_with(&prefix) || !is_ascending || !has_valid_children {
-        return Err(PartError::Malformed);
+        return Err(StatePartError::Malformed);
     }
 
     let nodes: Option<Vec<(u8, RlpNode)>> = children
         .iter()
         .map(|(nibble, node)| Some((*nibble, parse_child_node(node)?)))
         .collect();
-    let nodes = nodes.ok_or(PartError::Malformed)?;
+    let nodes = nodes.ok_or(StatePartError::Malformed)?;
 
     let node = branch_node(&path, &nodes, prefix.len());
     if node[..] != expected[..] {
-        return Err(PartError::Hash);
+        return Err(StatePartError::Hash);
     }
     Ok(())
 }

@@ -9,9 +9,9 @@ use super::{Account, BranchKey, StateDiff, trie::StreamingTrie};
 /// Computes the root of a storage trie from slots in ascending order of their keys, and keeps none
 /// of them.
 #[derive(Default)]
-pub struct StorageRoot(StreamingTrie<U256>);
+pub struct StorageRootBuilder(StreamingTrie<U256>);
 
-impl StorageRoot {
+impl StorageRootBuilder {
     /// Adds a slot. The value must not be zero.
     pub fn push(&mut self, key: B256, value: U256) {
         self.0.push((key, value), &mut |_, _| {});
@@ -26,9 +26,9 @@ impl StorageRoot {
 /// Computes a state root from accounts with their storage roots, in ascending order of their keys,
 /// and keeps none of them.
 #[derive(Default)]
-pub struct AccountsRoot(StreamingTrie<Account>);
+pub struct StateRootBuilder(StreamingTrie<Account>);
 
-impl AccountsRoot {
+impl StateRootBuilder {
     /// Adds an account.
     pub fn push(&mut self, key: B256, account: Account) {
         self.0.push((key, account), &mut |_, _| {});
@@ -48,7 +48,7 @@ impl AccountsRoot {
 /// everything is in memory.
 #[derive(Default)]
 pub struct StateBuilder {
-    accounts: StreamingTrie<Account>,
+    account_trie: StreamingTrie<Account>,
     /// The last account, whose slots may still come.
     current_account: Option<(B256, Account, StreamingTrie<U256>)>,
     diff: StateDiff,
@@ -73,7 +73,13 @@ impl StateBuilder {
         };
         let account = Some(*key);
         storage.push((slot, value), &mut |prefix, branch| {
-            diff.branches.insert(BranchKey { account, prefix }, branch);
+            diff.branches.insert(
+                BranchKey {
+                    storage_trie_account: account,
+                    prefix,
+                },
+                branch,
+            );
         });
         diff.storage.entry(*key).or_default().insert(slot, value);
     }
@@ -92,11 +98,19 @@ impl StateBuilder {
     pub fn finish(mut self) -> (B256, StateDiff) {
         self.finish_account();
         let Self {
-            accounts, mut diff, ..
+            account_trie: accounts,
+            mut diff,
+            ..
         } = self;
         let account = None;
         let root = accounts.root(&mut |prefix, branch| {
-            diff.branches.insert(BranchKey { account, prefix }, branch);
+            diff.branches.insert(
+                BranchKey {
+                    storage_trie_account: account,
+                    prefix,
+                },
+                branch,
+            );
         });
         (root, diff)
     }
@@ -106,15 +120,31 @@ impl StateBuilder {
         let Some((key, mut account, storage)) = self.current_account.take() else {
             return;
         };
-        let Self { accounts, diff, .. } = self;
+        let Self {
+            account_trie: accounts,
+            diff,
+            ..
+        } = self;
         account.storage_root = storage.root(&mut |prefix, branch| {
             let account = Some(key);
-            diff.branches.insert(BranchKey { account, prefix }, branch);
+            diff.branches.insert(
+                BranchKey {
+                    storage_trie_account: account,
+                    prefix,
+                },
+                branch,
+            );
         });
 
         accounts.push((key, account), &mut |prefix, branch| {
             let account = None;
-            diff.branches.insert(BranchKey { account, prefix }, branch);
+            diff.branches.insert(
+                BranchKey {
+                    storage_trie_account: account,
+                    prefix,
+                },
+                branch,
+            );
         });
         diff.accounts.insert(key, Some(account));
     }

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use alloy_primitives::{B256, Bytes, U256};
 
-use super::{Account, Branch, BranchKey, FlatState, StateDiff, StateError};
+use super::{Account, BranchKey, FlatState, StateDiff, StateError, TrieBranch};
 
 /// A state that is held in memory whole: for tests, and for small states.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -12,7 +12,7 @@ pub struct MemoryState {
     accounts: BTreeMap<B256, Account>,
     storage: BTreeMap<B256, BTreeMap<B256, U256>>,
     code: BTreeMap<B256, Bytes>,
-    branches: BTreeMap<BranchKey, Arc<Branch>>,
+    branches: BTreeMap<BranchKey, Arc<TrieBranch>>,
 }
 
 impl MemoryState {
@@ -100,7 +100,7 @@ impl FlatState for MemoryState {
         Ok(())
     }
 
-    fn branch(&self, key: &BranchKey) -> Result<Option<Arc<Branch>>, StateError> {
+    fn branch(&self, key: &BranchKey) -> Result<Option<Arc<TrieBranch>>, StateError> {
         Ok(self.branches.get(key).cloned())
     }
 }

@@ -18,15 +18,15 @@ use alloy_primitives::{Address, B256, Bytes, U256, keccak256};
 use alloy_rlp::{Decodable, Encodable, Header as RlpHeader};
 use alloy_trie::{EMPTY_ROOT_HASH, KECCAK_EMPTY};
 
-pub use builder::{AccountsRoot, StateBuilder, StorageRoot};
+pub use builder::{StateBuilder, StateRootBuilder, StorageRootBuilder};
 pub use memory::MemoryState;
-pub use overlay::Overlay;
+pub use overlay::StateOverlay;
 pub use page::{Page, accounts_page, slots_page};
 pub use root::{
     prove_account, prove_slot, state_root_from_scratch, storage_root_from_scratch, stored_root,
     update_root, update_tries,
 };
-pub use trie::{BUCKET_LEAVES, Branch, BranchKey, Child};
+pub use trie::{BUCKET_LEAVES, BranchChild, BranchKey, TrieBranch};
 pub(crate) use trie::{Value, branch_node, built_node, range_of};
 
 /// The state could not be read, because the underlying store failed. This is fatal.
@@ -167,7 +167,7 @@ pub fn slot_key(slot: &U256) -> B256 {
 }
 
 /// Branches of the tries by position. `None` means that no branch is stored there.
-pub type Branches = BTreeMap<BranchKey, Option<Arc<Branch>>>;
+pub type Branches = BTreeMap<BranchKey, Option<Arc<TrieBranch>>>;
 
 /// The changes of a block.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -211,7 +211,7 @@ impl StateDiff {
     }
 }
 
-/// The state at one block. Implemented by the store, by [`MemoryState`], and by [`Overlay`] for a
+/// The state at one block. Implemented by the store, by [`MemoryState`], and by [`StateOverlay`] for a
 /// state with a difference on top.
 pub trait FlatState: Send + Sync {
     /// Returns the account with this key.
@@ -259,5 +259,5 @@ pub trait FlatState: Send + Sync {
     ///
     /// # Errors
     /// When the store fails.
-    fn branch(&self, key: &BranchKey) -> Result<Option<Arc<Branch>>, StateError>;
+    fn branch(&self, key: &BranchKey) -> Result<Option<Arc<TrieBranch>>, StateError>;
 }

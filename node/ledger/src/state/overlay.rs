@@ -4,16 +4,16 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use alloy_primitives::{B256, Bytes, U256};
 
-use super::{Account, Branch, BranchKey, FlatState, StateDiff, StateError};
+use super::{Account, BranchKey, FlatState, StateDiff, StateError, TrieBranch};
 
 /// A view of `base` as if `diff` were applied to it.
 #[derive(Clone, Copy)]
-pub struct Overlay<'a> {
+pub struct StateOverlay<'a> {
     base: &'a dyn FlatState,
     diff: &'a StateDiff,
 }
 
-impl<'a> Overlay<'a> {
+impl<'a> StateOverlay<'a> {
     /// Lays a difference over a state.
     pub fn new(base: &'a dyn FlatState, diff: &'a StateDiff) -> Self {
         Self { base, diff }
@@ -59,7 +59,7 @@ fn merge<V: Copy, T: Copy>(
     Ok(())
 }
 
-impl FlatState for Overlay<'_> {
+impl FlatState for StateOverlay<'_> {
     fn account(&self, key: &B256) -> Result<Option<Account>, StateError> {
         match self.diff.accounts.get(key) {
             Some(account) => Ok(*account),
@@ -119,7 +119,7 @@ impl FlatState for Overlay<'_> {
         }
     }
 
-    fn branch(&self, key: &BranchKey) -> Result<Option<Arc<Branch>>, StateError> {
+    fn branch(&self, key: &BranchKey) -> Result<Option<Arc<TrieBranch>>, StateError> {
         match self.diff.branches.get(key) {
             Some(branch) => Ok(branch.clone()),
             None => self.base.branch(key),

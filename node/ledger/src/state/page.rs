@@ -44,8 +44,11 @@ pub fn slots_page(
 /// Returns the number of leaves in a trie, or 0 if it is too small to have a stored branch.
 fn leaf_count(state: &dyn FlatState, account: Option<B256>) -> Result<u64, StateError> {
     let prefix = Nibbles::new();
-    let root = state.branch(&BranchKey { account, prefix })?;
-    Ok(root.map_or(0, |root| root.leaves()))
+    let root = state.branch(&BranchKey {
+        storage_trie_account: account,
+        prefix,
+    })?;
+    Ok(root.map_or(0, |root| root.leaf_count()))
 }
 
 /// Reads the leaves from a first to a last key.

@@ -7,8 +7,8 @@ use alloy_trie::{EMPTY_ROOT_HASH, HashBuilder, Nibbles};
 use axolotl_cores::Cores;
 
 use super::{
-    Account, BUCKET_LEAVES, Branch, BranchKey, Branches, FIRST_KEY, FlatState, LAST_KEY, StateDiff,
-    StateError,
+    Account, BUCKET_LEAVES, BranchKey, Branches, FIRST_KEY, FlatState, LAST_KEY, StateDiff,
+    StateError, TrieBranch,
     trie::{self, KEYS_PER_CORE, Leaf, LeafChange, StoredTrie, TrieUpdate},
 };
 
@@ -16,9 +16,9 @@ use super::{
 struct AccountTrie<'a>(&'a dyn FlatState);
 
 impl StoredTrie<Account> for AccountTrie<'_> {
-    fn branch(&self, prefix: &Nibbles) -> Result<Option<Arc<Branch>>, StateError> {
+    fn branch(&self, prefix: &Nibbles) -> Result<Option<Arc<TrieBranch>>, StateError> {
         self.0.branch(&BranchKey {
-            account: None,
+            storage_trie_account: None,
             prefix: *prefix,
         })
     }
@@ -39,9 +39,9 @@ struct StorageTrie<'a> {
 }
 
 impl StoredTrie<U256> for StorageTrie<'_> {
-    fn branch(&self, prefix: &Nibbles) -> Result<Option<Arc<Branch>>, StateError> {
+    fn branch(&self, prefix: &Nibbles) -> Result<Option<Arc<TrieBranch>>, StateError> {
         self.state.branch(&BranchKey {
-            account: Some(self.account),
+            storage_trie_account: Some(self.account),
             prefix: *prefix,
         })
     }
@@ -80,9 +80,12 @@ pub fn update_tries(
     let mut replaced = Vec::new();
     // Records the changed branches of one trie, and returns its root.
     let mut collect = |account, updated: TrieUpdate| {
-        let key = |prefix| BranchKey { account, prefix };
-        let new = updated.branches.into_iter();
-        let old = updated.replaced.into_iter();
+        let key = |prefix| BranchKey {
+            storage_trie_account: account,
+            prefix,
+        };
+        let new = updated.changed_branches.into_iter();
+        let old = updated.replaced_branches.into_iter();
         after.extend(new.map(|(prefix, branch)| (key(prefix), branch)));
         replaced.extend(old.map(|(prefix, branch)| (key(prefix), Some(branch))));
         updated.root

@@ -1,7 +1,7 @@
 //! Merkle Patricia tries whose upper nodes are stored beside the leaves.
 //!
 //! The leaves of a trie, which are accounts or slots, are kept in the flat state. In addition, a
-//! [`Branch`] is stored for each prefix that has more than [`BUCKET_LEAVES`] keys. It holds the up
+//! [`TrieBranch`] is stored for each prefix that has more than [`BUCKET_LEAVES`] keys. It holds the up
 //! to sixteen nodes one nibble further down, as they appear in their parent branch node, and the
 //! number of leaves under each. The leaves under a prefix without a stored branch form a *bucket*.
 //! The leaves alone determine which branches exist, so every validator stores the same ones.
@@ -26,7 +26,7 @@ use alloy_trie::Nibbles;
 
 use super::{Account, StateError};
 
-pub use self::branch::{Branch, BranchKey, Child};
+pub use self::branch::{BranchChild, BranchKey, TrieBranch};
 pub(crate) use self::update::{branch_node, built_node};
 pub(super) use self::{
     proof::prove,
@@ -70,14 +70,17 @@ impl Value for U256 {
 pub(super) trait StoredTrie<V>: Sync {
     /// Returns the branch at a prefix, which exists if the prefix has more than [`BUCKET_LEAVES`]
     /// keys.
-    fn branch(&self, prefix: &Nibbles) -> Result<Option<Arc<Branch>>, StateError>;
+    fn branch(&self, prefix: &Nibbles) -> Result<Option<Arc<TrieBranch>>, StateError>;
 
     /// Returns the leaves with keys in `first..=last`, in ascending order.
     fn leaves(&self, first: B256, last: B256) -> Result<Vec<Leaf<V>>, StateError>;
 }
 
 /// Reads the branch that must be there, since its parent counts more than [`BUCKET_LEAVES`] leaves.
-fn read_branch<V>(trie: &dyn StoredTrie<V>, prefix: &Nibbles) -> Result<Arc<Branch>, StateError> {
+fn read_branch<V>(
+    trie: &dyn StoredTrie<V>,
+    prefix: &Nibbles,
+) -> Result<Arc<TrieBranch>, StateError> {
     trie.branch(prefix)?.ok_or_else(|| {
         StateError(format!(
             "the branch at {prefix:?} is missing; the state is damaged"

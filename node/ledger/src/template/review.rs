@@ -74,7 +74,7 @@ const IMPORT_HINT: &str = "`axolotl genesis import` translates such settings for
 
 /// What is the matter with a field.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Issue {
+pub enum GenesisFieldIssue {
     /// The field has no effect. The value is a hint on what replaces it, if anything does.
     Ignored(Option<&'static str>),
     /// The field is read as the field with this name.
@@ -100,10 +100,10 @@ pub enum Issue {
     Slow(SlowBlocksWarning),
 }
 
-impl Issue {
-    pub(super) fn at(self, field: impl Into<String>) -> Finding {
-        Finding {
-            field: field.into(),
+impl GenesisFieldIssue {
+    pub(super) fn at(self, field: impl Into<String>) -> GenesisFinding {
+        GenesisFinding {
+            field_path: field.into(),
             issue: self,
             is_in_complete_genesis: false,
         }
@@ -112,50 +112,53 @@ impl Issue {
 
 /// A field that does not do what it says.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Finding {
+pub struct GenesisFinding {
     /// Path of the field; `*` stands for any account.
-    pub field: String,
+    pub field_path: String,
     /// What is the matter with it.
-    pub issue: Issue,
+    pub issue: GenesisFieldIssue,
     /// Whether the document is a complete genesis, which is used unchanged.
     is_in_complete_genesis: bool,
 }
 
-impl Finding {
+impl GenesisFinding {
     /// Returns whether this finding forbids forming a new chain.
     pub fn is_refusal(&self) -> bool {
         !matches!(
             self.issue,
-            Issue::Ignored(_) | Issue::ReadAs(_) | Issue::PrivateKey | Issue::Slow(_)
+            GenesisFieldIssue::Ignored(_)
+                | GenesisFieldIssue::ReadAs(_)
+                | GenesisFieldIssue::PrivateKey
+                | GenesisFieldIssue::Slow(_)
         )
     }
 }
 
-impl fmt::Display for Finding {
+impl fmt::Display for GenesisFinding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Issue::Slow(slow) = &self.issue {
+        if let GenesisFieldIssue::Slow(slow) = &self.issue {
             return slow.fmt(f);
         }
-        write!(f, "genesis field `{}` ", self.field.escape_debug())?;
+        write!(f, "genesis field `{}` ", self.field_path.escape_debug())?;
         match (&self.issue, self.is_in_complete_genesis) {
-            (Issue::Ignored(Some(hint)), _) => write!(f, "has no effect: {hint}"),
-            (Issue::Ignored(None) | Issue::Slow(_), _) => f.write_str("has no effect"),
-            (Issue::ReadAs(name), false) => write!(f, "is read as `{name}`"),
-            (Issue::ReadAs(name), true) => write!(f, "has no effect: only `{name}` has"),
-            (Issue::PrivateKey, false) => f.write_str("is removed, because the genesis is public"),
-            (Issue::PrivateKey, true) => {
+            (GenesisFieldIssue::Ignored(Some(hint)), _) => write!(f, "has no effect: {hint}"),
+            (GenesisFieldIssue::Ignored(None) | GenesisFieldIssue::Slow(_), _) => f.write_str("has no effect"),
+            (GenesisFieldIssue::ReadAs(name), false) => write!(f, "is read as `{name}`"),
+            (GenesisFieldIssue::ReadAs(name), true) => write!(f, "has no effect: only `{name}` has"),
+            (GenesisFieldIssue::PrivateKey, false) => f.write_str("is removed, because the genesis is public"),
+            (GenesisFieldIssue::PrivateKey, true) => {
                 f.write_str("is served to every reader of the genesis; move that account's funds")
             }
-            (Issue::Restriction, false) => f.write_str(
+            (GenesisFieldIssue::Restriction, false) => f.write_str(
                 "restricts access and would not be enforced; `axolotl genesis import` turns allow lists into roles",
             ),
-            (Issue::Restriction, true) => f.write_str("is NOT enforced"),
-            (Issue::RolesOff, _) => f.write_str(
+            (GenesisFieldIssue::Restriction, true) => f.write_str("is NOT enforced"),
+            (GenesisFieldIssue::RolesOff, _) => f.write_str(
                 "is not true, so the roles in the permissions contract of `alloc` are not enforced",
             ),
-            (Issue::Misplaced, _) => f.write_str("has no effect there; `axolotl` belongs at the top level"),
-            (Issue::Repeated, _) => f.write_str("appears twice; keep one"),
-            (Issue::Future { time, now }, _) => write!(
+            (GenesisFieldIssue::Misplaced, _) => f.write_str("has no effect there; `axolotl` belongs at the top level"),
+            (GenesisFieldIssue::Repeated, _) => f.write_str("appears twice; keep one"),
+            (GenesisFieldIssue::Future { time, now }, _) => write!(
                 f,
                 "is in the future ({time}; now it is {now}), so no block could follow; it counts seconds, not milliseconds"
             ),
@@ -165,11 +168,11 @@ impl fmt::Display for Finding {
 
 /// Returns the fields of a complete genesis that do not do what they say. Nothing is corrected,
 /// because the hash and the rules of the genesis must not change.
-pub fn findings_in(genesis: &Value) -> Vec<Finding> {
+pub fn findings_in(genesis: &Value) -> Vec<GenesisFinding> {
     let mut findings = review(&mut genesis.clone());
     // A misspelt field only looks repeated, because the default was filled in under the correct
     // name.
-    findings.retain(|finding| finding.issue != Issue::Repeated);
+    findings.retain(|finding| finding.issue != GenesisFieldIssue::Repeated);
     for finding in &mut findings {
         finding.is_in_complete_genesis = true;
     }
@@ -178,8 +181,8 @@ pub fn findings_in(genesis: &Value) -> Vec<Finding> {
 
 /// Corrects field names to geth's spelling, translates the fields that have a counterpart here, and
 /// removes the other unknown fields. Returns the findings.
-pub(super) fn review(document: &mut Value) -> Vec<Finding> {
-    let mut review = Review::default();
+pub(super) fn review(document: &mut Value) -> Vec<GenesisFinding> {
+    let mut review = GenesisReview::default();
     let Some(fields) = document.as_object_mut() else {
         return Vec::new();
     };
@@ -200,9 +203,9 @@ pub(super) fn review(document: &mut Value) -> Vec<Finding> {
             axolotl.get("baseFeeFloor").is_none() && (axolotl.is_null() || axolotl.is_object());
         let issue = if may_set_floor {
             axolotl["baseFeeFloor"] = 0.into();
-            Issue::ReadAs("axolotl.baseFeeFloor: 0")
+            GenesisFieldIssue::ReadAs("axolotl.baseFeeFloor: 0")
         } else {
-            Issue::Ignored(Some("axolotl.baseFeeFloor is set"))
+            GenesisFieldIssue::Ignored(Some("axolotl.baseFeeFloor is set"))
         };
         review.add(issue.at("config.zeroBaseFee"));
     }
@@ -218,7 +221,7 @@ pub(super) fn review(document: &mut Value) -> Vec<Finding> {
                 .keys()
                 .any(|name| read_address(name) == Ok(PERMISSIONS_ADDRESS));
         if has_unenforced_roles {
-            review.add(Issue::RolesOff.at("axolotl.permissions"));
+            review.add(GenesisFieldIssue::RolesOff.at("axolotl.permissions"));
         }
     }
     review.0
@@ -231,8 +234,8 @@ pub fn is_restriction(path: &str, value: &Value) -> bool {
 }
 
 /// Removes from each account the fields that the ledger does not read, and returns the findings.
-pub fn review_accounts(alloc: &mut Map<String, Value>) -> Vec<Finding> {
-    let mut review = Review::default();
+pub fn review_accounts(alloc: &mut Map<String, Value>) -> Vec<GenesisFinding> {
+    let mut review = GenesisReview::default();
     for account in alloc.values_mut().filter_map(Value::as_object_mut) {
         review.correct_letter_case("alloc.*.", account, &ACCOUNT_FIELDS);
         account.retain(|name, value| {
@@ -249,14 +252,14 @@ const MAX_WARNINGS: usize = 64;
 
 /// The findings collected so far.
 #[derive(Default)]
-struct Review(Vec<Finding>);
+struct GenesisReview(Vec<GenesisFinding>);
 
-impl Review {
+impl GenesisReview {
     /// Adds a finding, unless it is a duplicate or the list is full. The first refusal is always
     /// kept.
-    fn add(&mut self, finding: Finding) {
+    fn add(&mut self, finding: GenesisFinding) {
         let has_room = self.0.len() < MAX_WARNINGS
-            || (finding.is_refusal() && !self.0.iter().any(Finding::is_refusal));
+            || (finding.is_refusal() && !self.0.iter().any(GenesisFinding::is_refusal));
         if has_room && !self.0.contains(&finding) {
             self.0.push(finding);
         }
@@ -273,12 +276,12 @@ impl Review {
             let correct_name = known.iter().find(|known| known.eq_ignore_ascii_case(&name));
             let correct_name = correct_name.filter(|correct_name| **correct_name != name);
             if let Some(correct_name) = correct_name {
-                self.add(Issue::ReadAs(correct_name).at(format!("{path}{name}")));
+                self.add(GenesisFieldIssue::ReadAs(correct_name).at(format!("{path}{name}")));
             }
 
             let name = correct_name.map_or(name, |correct_name| (*correct_name).to_owned());
             if fields.contains_key(&name) {
-                self.add(Issue::Repeated.at(format!("{path}{name}")));
+                self.add(GenesisFieldIssue::Repeated.at(format!("{path}{name}")));
             }
             fields.insert(name, value);
         }
@@ -291,9 +294,11 @@ impl Review {
         let path_has = |part: &&str| lower.contains(*part);
         let issue = match value {
             Value::Null => return false,
-            _ if lower == "config.axolotl" => Issue::Misplaced,
-            _ if is_restriction(path, value) => Issue::Restriction,
-            _ if ["privatekey", "secretkey", "mnemonic"].iter().any(path_has) => Issue::PrivateKey,
+            _ if lower == "config.axolotl" => GenesisFieldIssue::Misplaced,
+            _ if is_restriction(path, value) => GenesisFieldIssue::Restriction,
+            _ if ["privatekey", "secretkey", "mnemonic"].iter().any(path_has) => {
+                GenesisFieldIssue::PrivateKey
+            }
             Value::Object(fields) if !fields.is_empty() && !path_has(&"blobschedule") => {
                 for (name, value) in fields {
                     self.reject(&format!("{path}.{name}"), value);
@@ -307,7 +312,7 @@ impl Review {
                 }
                 return false;
             }
-            _ => Issue::Ignored(
+            _ => GenesisFieldIssue::Ignored(
                 HINTS
                     .iter()
                     .find(|(part, _)| path_has(part))

@@ -19,10 +19,10 @@ fn read(document: &Value) -> TemplateFile {
     TemplateFile::read(&document.to_string(), NOW).unwrap()
 }
 
-fn issues(file: &TemplateFile) -> Vec<(&str, Issue)> {
+fn issues(file: &TemplateFile) -> Vec<(&str, GenesisFieldIssue)> {
     let findings = file.findings.iter();
     findings
-        .map(|one| (one.field.as_str(), one.issue.clone()))
+        .map(|one| (one.field_path.as_str(), one.issue.clone()))
         .collect()
 }
 
@@ -33,37 +33,43 @@ fn our_own_template_has_no_findings() {
 }
 
 #[test]
-fn foreign_fields_with_a_counterpart_are_translated() {
+fn genesis_fields_of_other_clients_are_translated_to_their_axolotl_equivalents() {
     assert_eq!(
-        read(&with("gaslimit", json!("9000000"))).spec.gas_limit,
+        read(&with("gaslimit", json!("9000000")))
+            .provisional_spec
+            .initial_gas_limit,
         9_000_000
     );
     assert_eq!(
         read(&with("config.zeroBaseFee", json!(true)))
-            .spec
-            .base_fee_floor,
+            .provisional_spec
+            .initial_base_fee_floor,
         0
     );
     assert_ne!(
         read(&with("config.zeroBaseFee", json!(false)))
-            .spec
-            .base_fee_floor,
+            .provisional_spec
+            .initial_base_fee_floor,
         0
     );
     assert_eq!(
-        read(&with("config.osakatime", json!(0))).spec.osaka_time,
+        read(&with("config.osakatime", json!(0)))
+            .provisional_spec
+            .osaka_time,
         Some(0)
     );
     for id in ["4242", "0x1092"] {
         assert_eq!(
-            read(&with("config.chainId", json!(id))).spec.chain_id(),
+            read(&with("config.chainId", json!(id)))
+                .provisional_spec
+                .chain_id(),
             4242
         );
     }
 }
 
 #[test]
-fn fields_without_effect_are_reported_and_removed() {
+fn genesis_fields_that_have_no_effect_are_reported_and_removed() {
     for (path, value, field) in [
         (
             "config.contractSizeLimit",
@@ -95,13 +101,16 @@ fn fields_without_effect_are_reported_and_removed() {
     ] {
         let file = read(&with(path, value));
         assert!(
-            matches!(issues(&file)[..], [(found, Issue::Ignored(_))] if found == field),
+            matches!(issues(&file)[..], [(found, GenesisFieldIssue::Ignored(_))] if found == field),
             "{:?}",
             file.findings
         );
         assert!(file.for_new_chain().is_ok());
         let pointer = format!("/{}", path.replace('.', "/"));
-        assert_eq!(file.spec.genesis.value().pointer(&pointer), None);
+        assert_eq!(
+            file.provisional_spec.genesis.value().pointer(&pointer),
+            None
+        );
     }
 }
 
@@ -111,20 +120,20 @@ fn private_keys_are_removed() {
         let file = read(&with(&format!("alloc.{A}.{name}"), json!("11".repeat(32))));
         assert_eq!(
             issues(&file),
-            [(&*format!("alloc.*.{name}"), Issue::PrivateKey)]
+            [(&*format!("alloc.*.{name}"), GenesisFieldIssue::PrivateKey)]
         );
         assert_eq!(
-            file.spec.genesis.value()["alloc"][A],
+            file.provisional_spec.genesis.value()["alloc"][A],
             json!({ "balance": "9" })
         );
     }
 }
 
 #[test]
-fn a_chain_that_would_be_less_protected_or_could_not_run_is_refused() {
+fn a_genesis_template_with_unenforced_access_restrictions_or_unusable_fields_is_refused() {
     let roles = json!({ "balance": "0", "code": permissions_code() });
     let upgrades = json!([{ "contractDeployerAllowListConfig": {} }]);
-    let future = Issue::Future {
+    let future = GenesisFieldIssue::Future {
         time: NOW * 1_000,
         now: NOW,
     };
@@ -132,21 +141,33 @@ fn a_chain_that_would_be_less_protected_or_could_not_run_is_refused() {
         (
             "config.txAllowListConfig",
             json!({ "adminAddresses": [A] }),
-            Issue::Restriction,
+            GenesisFieldIssue::Restriction,
         ),
-        ("config.precompileUpgrades", upgrades, Issue::Restriction),
-        ("config.qip714Block", json!(0), Issue::Restriction),
+        (
+            "config.precompileUpgrades",
+            upgrades,
+            GenesisFieldIssue::Restriction,
+        ),
+        (
+            "config.qip714Block",
+            json!(0),
+            GenesisFieldIssue::Restriction,
+        ),
         (
             "config.axolotl",
             json!({ "baseFeeFloor": 0 }),
-            Issue::Misplaced,
+            GenesisFieldIssue::Misplaced,
         ),
         (
             &format!("alloc.{PERMISSIONS_ADDRESS}"),
             roles,
-            Issue::RolesOff,
+            GenesisFieldIssue::RolesOff,
         ),
-        (&format!("alloc.{A}.Balance"), json!("1"), Issue::Repeated),
+        (
+            &format!("alloc.{A}.Balance"),
+            json!("1"),
+            GenesisFieldIssue::Repeated,
+        ),
         ("timestamp", json!((NOW * 1_000).to_string()), future),
     ] {
         let Err(TemplateError::Refused(refusals)) = read(&with(path, value)).for_new_chain() else {
@@ -158,11 +179,14 @@ fn a_chain_that_would_be_less_protected_or_could_not_run_is_refused() {
         r#"{{"config":{{"chainId":1}},"alloc":{{"{A}":{{"balance":"9"}},"{A}":{{"balance":"7"}}}}}}"#
     );
     let file = TemplateFile::read(&twice, NOW).unwrap();
-    assert_eq!(issues(&file), [(&*format!("alloc.{A}"), Issue::Repeated)]);
+    assert_eq!(
+        issues(&file),
+        [(&*format!("alloc.{A}"), GenesisFieldIssue::Repeated)]
+    );
 }
 
 #[test]
-fn errors_name_the_cause() {
+fn genesis_template_errors_name_the_offending_field_or_format() {
     let error = |document: Value| TemplateFile::read(&document.to_string(), NOW).unwrap_err();
     let wrapped = json!({ "genesis": { "alloc": {} }, "params": { "chainID": 1 } });
     assert_eq!(error(wrapped), TemplateError::Wrapped);
@@ -171,17 +195,20 @@ fn errors_name_the_cause() {
     let huge = error(with("gasLimit", json!("0x1fffffffffffff"))).to_string();
     assert!(huge.contains("lower gasLimit to 20400000"), "{huge}");
     let large = read(&with("gasLimit", json!("3000000000")));
-    assert!(matches!(issues(&large)[..], [("gasLimit", Issue::Slow(_))]));
+    assert!(matches!(
+        issues(&large)[..],
+        [("gasLimit", GenesisFieldIssue::Slow(_))]
+    ));
 }
 
 #[test]
-fn a_chain_of_an_earlier_release_keeps_its_genesis_and_its_template() {
+fn a_chain_created_by_an_earlier_release_still_matches_its_genesis_template_with_warnings() {
     let mut document = with("config.txAllowListConfig", json!({ "adminAddresses": [A] }));
     document["gaslimit"] = "9000000".into();
     let file = read(&document);
-    let old = check_template(&file.verbatim, None, NOW).unwrap();
-    assert_eq!(old.gas_limit, 20_400_000);
-    for chain in [&old, &file.spec] {
+    let old = check_template(&file.verbatim_template, None, NOW).unwrap();
+    assert_eq!(old.initial_gas_limit, 20_400_000);
+    for chain in [&old, &file.provisional_spec] {
         assert_eq!(file.differences(&chain.genesis), []);
     }
     assert_eq!(

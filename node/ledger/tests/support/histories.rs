@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use alloy_primitives::{B256, U256, keccak256};
 use axolotl_ledger::{
-    Account, FlatState, MemoryState, Overlay, StateDiff,
+    Account, FlatState, MemoryState, StateDiff, StateOverlay,
     state::{FIRST_KEY, LAST_KEY},
 };
 use proptest::prelude::*;
@@ -68,7 +68,7 @@ pub(crate) fn diff_of(state: &MemoryState, changes: &[Change]) -> StateDiff {
                 balance,
             } => {
                 let key = key(*account);
-                let before = Overlay::new(state, &diff).account(&key).unwrap();
+                let before = StateOverlay::new(state, &diff).account(&key).unwrap();
                 diff.accounts.insert(
                     key,
                     Some(Account {
@@ -82,7 +82,7 @@ pub(crate) fn diff_of(state: &MemoryState, changes: &[Change]) -> StateDiff {
                 let key = key(*account);
                 diff.accounts.insert(key, None);
                 let mut slots = BTreeMap::new();
-                Overlay::new(state, &diff)
+                StateOverlay::new(state, &diff)
                     .storage_from(&key, FIRST_KEY, LAST_KEY, &mut |slot, _| {
                         slots.insert(slot, U256::ZERO);
                     })
@@ -116,7 +116,7 @@ pub(crate) fn store(
     key: B256,
     slots: BTreeMap<B256, U256>,
 ) {
-    let before = Overlay::new(state, diff).account(&key).unwrap();
+    let before = StateOverlay::new(state, diff).account(&key).unwrap();
     diff.accounts.insert(
         key,
         Some(before.unwrap_or(Account {

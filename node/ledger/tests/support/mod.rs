@@ -23,9 +23,9 @@ use axolotl_common::{
     genesis::{AxolotlGenesis, GenesisDocument, dev_genesis},
 };
 use axolotl_ledger::{
-    Block, BlockAttributes, ChainSpec, Cores, DueRecord, ExecutedBlock, ExecutionError, Governance,
-    MemoryState, SkipReason, StateDiff, TimeLimit, Transaction, TransactionError, Tx, TxSource,
-    Unlimited, build_block, execute_block,
+    Block, BlockAttributes, BlockMembership, ChainSpec, Cores, DueEpochRecord, ExecutedBlock,
+    ExecutionError, MemoryState, NoTimeLimit, SenderSkipReason, StateDiff, TimeLimit, Transaction,
+    TransactionError, Tx, TxSource, build_block, execute_block,
 };
 use serde_json::{Value, json};
 
@@ -102,7 +102,7 @@ impl TestChain {
         let state = MemoryState::from_diff(&diff);
         Self {
             head: spec.genesis_block.header.clone(),
-            hash: spec.genesis_hash_block(),
+            hash: spec.genesis_block_hash(),
             spec,
             state,
             validators,
@@ -111,10 +111,10 @@ impl TestChain {
         }
     }
 
-    pub fn governance(&self) -> Governance<'_> {
-        Governance {
+    pub fn governance(&self) -> BlockMembership<'_> {
+        BlockMembership {
             validators: &self.validators,
-            record_due_in_block: self.due.as_ref().map(|(signed, succeeded)| DueRecord {
+            record_due_in_block: self.due.as_ref().map(|(signed, succeeded)| DueEpochRecord {
                 signed_record: signed,
                 preceding_validator_set: succeeded,
                 validators_of_adopted_block: None,
@@ -124,8 +124,8 @@ impl TestChain {
 
     pub fn attributes(&self) -> BlockAttributes {
         BlockAttributes {
-            timestamp: self.head.timestamp,
-            builder: builder(),
+            timestamp_secs: self.head.timestamp,
+            builder_key: builder(),
             requests: Vec::new(),
         }
     }
@@ -139,7 +139,7 @@ impl TestChain {
         attributes: BlockAttributes,
         source: &mut dyn TxSource,
     ) -> Result<ExecutedBlock, ExecutionError> {
-        self.try_build(attributes, source, &Unlimited)
+        self.try_build(attributes, source, &NoTimeLimit)
     }
 
     pub fn build_within(&self, source: &mut dyn TxSource, limit: &dyn TimeLimit) -> ExecutedBlock {
@@ -173,20 +173,20 @@ impl TestChain {
             &self.state,
             self.governance(),
             block,
-            &Unlimited,
+            &NoTimeLimit,
             Cores::new(3),
         )
     }
 
     pub fn apply(&mut self, executed: ExecutedBlock) -> StateDiff {
         assert_eq!(
-            executed.reverse,
-            executed.diff.inverse(&self.state).unwrap()
+            executed.reverse_diff,
+            executed.state_diff.inverse(&self.state).unwrap()
         );
-        self.state.apply(&executed.diff);
+        self.state.apply(&executed.state_diff);
         self.head = executed.block.header;
         self.hash = executed.hash;
-        executed.diff
+        executed.state_diff
     }
 
     /// Builds a block of these transactions, all of which must be in it, executes it as another
@@ -196,7 +196,7 @@ impl TestChain {
         let built = self.build(&mut queue);
         assert_eq!(queue.skipped, [], "a transaction was left out");
         assert_eq!(built.block.transactions, txs);
-        let received = Block::decode(&built.bytes, self.spec.chain.id, &|_| None).unwrap();
+        let received = Block::decode(&built.encoded_block, self.spec.chain.id, &|_| None).unwrap();
         let executed = self.execute(received).unwrap();
         assert_same(&built, &executed);
         self.apply(executed);
@@ -228,10 +228,10 @@ impl TestChain {
 pub fn assert_same(built: &ExecutedBlock, executed: &ExecutedBlock) {
     assert_eq!(built.block, executed.block);
     assert_eq!(built.hash, executed.hash);
-    assert_eq!(built.bytes, executed.bytes);
+    assert_eq!(built.encoded_block, executed.encoded_block);
     assert_eq!(built.receipts, executed.receipts);
-    assert_eq!(built.diff, executed.diff);
-    assert_eq!(built.reverse, executed.reverse);
+    assert_eq!(built.state_diff, executed.state_diff);
+    assert_eq!(built.reverse_diff, executed.reverse_diff);
 }
 
 pub fn builder() -> PublicKey {
@@ -242,7 +242,7 @@ pub fn builder() -> PublicKey {
 #[derive(Default)]
 pub struct Queue {
     waiting: VecDeque<Tx>,
-    pub skipped: Vec<(B256, SkipReason)>,
+    pub skipped: Vec<(B256, SenderSkipReason)>,
     /// Those that did not end in time.
     pub interrupted: Vec<B256>,
     /// Those of the skipped that no block can hold.
@@ -263,14 +263,14 @@ impl TxSource for Queue {
         self.waiting.pop_front()
     }
 
-    fn skip_sender(&mut self, tx: &Tx, why: &SkipReason) {
+    fn skip_sender(&mut self, tx: &Tx, why: &SenderSkipReason) {
         self.skipped.push((tx.hash(), why.clone()));
         self.waiting.retain(|other| other.sender() != tx.sender());
     }
 
     fn discard(&mut self, tx: &Tx, why: &TransactionError) {
         self.discarded.push((tx.hash(), why.clone()));
-        self.skip_sender(tx, &SkipReason::Invalid(why.clone()));
+        self.skip_sender(tx, &SenderSkipReason::Invalid(why.clone()));
     }
 
     fn interrupted(&mut self, tx: &Tx) {
@@ -287,7 +287,7 @@ pub fn on_top_of(chain: &TestChain, header: &Header) -> Header {
     Header {
         parent_hash: chain.hash,
         mix_hash: keccak256(seed),
-        gas_limit: chain.spec.gas_limit,
+        gas_limit: chain.spec.initial_gas_limit,
         ..header.clone()
     }
 }

@@ -31,9 +31,9 @@ where
     D: Deserializer<'de>,
     T: Deserialize<'de>,
 {
-    struct Visitor<T, const MAX: usize>(PhantomData<T>);
+    struct BoundedListVisitor<T, const MAX: usize>(PhantomData<T>);
 
-    impl<'de, T: Deserialize<'de>, const MAX: usize> de::Visitor<'de> for Visitor<T, MAX> {
+    impl<'de, T: Deserialize<'de>, const MAX: usize> de::Visitor<'de> for BoundedListVisitor<T, MAX> {
         type Value = Vec<T>;
 
         fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -52,5 +52,5 @@ where
         }
     }
 
-    deserializer.deserialize_seq(Visitor::<T, MAX>(PhantomData))
+    deserializer.deserialize_seq(BoundedListVisitor::<T, MAX>(PhantomData))
 }

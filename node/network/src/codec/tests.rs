@@ -15,14 +15,14 @@ fn status() -> PeerStatus {
             genesis_hash: Hash([1; 32]),
         },
         height: Height(300),
-        oldest: Height(1),
-        head: Hash([2; 32]),
+        oldest_height: Height(1),
+        head_hash: Hash([2; 32]),
         epoch: Epoch(4),
-        sealed: Some(Epoch(3)),
-        unfit: false,
+        sealed_epoch: Some(Epoch(3)),
+        is_unfit: false,
         version: "axolotl/0.1.0".to_owned(),
-        highest_vote_of_you: Some(Bytes::from_static(&[9, 8])),
-        seal_of_you: Some(Bytes::from_static(&[7])),
+        receiver_highest_vote: Some(Bytes::from_static(&[9, 8])),
+        receiver_seal: Some(Bytes::from_static(&[7])),
     }
 }
 
@@ -30,7 +30,7 @@ fn block(height: u64) -> SyncBlock {
     let key = KeyPair::from_seed(&[3; 32]);
     SyncBlock {
         records: Vec::new(),
-        block: Bytes::from(vec![5; 3]),
+        encoded_block: Bytes::from(vec![5; 3]),
         proof: FinalityProof::Certificate(CommitCertificate {
             epoch: Epoch(1),
             height: Height(height),
@@ -82,7 +82,7 @@ fn record() -> SignedRecord {
 fn adopted() -> SyncBlock {
     SyncBlock {
         records: vec![record(), record()],
-        block: Bytes::from(vec![5; 3]),
+        encoded_block: Bytes::from(vec![5; 3]),
         proof: FinalityProof::Record(Box::new(record())),
     }
 }
@@ -103,11 +103,11 @@ fn sync() -> Sync {
 }
 
 #[tokio::test]
-async fn golden_status() {
+async fn a_status_message_matches_its_golden_bytes() {
     let mut bytes = Vec::new();
     let wire = WireStatus::from(status());
     statuses()
-        .write_request(&name(), &mut bytes, Incoming::Good(wire.clone()))
+        .write_request(&name(), &mut bytes, InboundRequest::Good(wire.clone()))
         .await
         .unwrap();
     let expected = format!(
@@ -128,16 +128,16 @@ async fn golden_status() {
         .read_request(&name(), &mut bytes.as_slice())
         .await
         .unwrap();
-    assert_eq!(read, Incoming::Good(wire.clone()));
+    assert_eq!(read, InboundRequest::Good(wire.clone()));
     assert_eq!(PeerStatus::try_from(wire), Ok(status()));
 }
 
 #[tokio::test]
-async fn golden_sync() {
+async fn sync_requests_and_responses_match_their_golden_bytes() {
     let mut bytes = Vec::new();
     let request = SyncRequest::blocks(Height(300), 128);
     sync()
-        .write_request(&name(), &mut bytes, Incoming::Good(request.clone()))
+        .write_request(&name(), &mut bytes, InboundRequest::Good(request.clone()))
         .await
         .unwrap();
     assert_eq!(hex::encode(&bytes), "a26466726f6d19012c65636f756e741880");
@@ -145,7 +145,7 @@ async fn golden_sync() {
         .read_request(&name(), &mut bytes.as_slice())
         .await
         .unwrap();
-    assert_eq!(read, Incoming::Good(request));
+    assert_eq!(read, InboundRequest::Good(request));
 
     let mut bytes = Vec::new();
     let response = SyncResponse::from(vec![block(7)]);
@@ -176,7 +176,7 @@ async fn golden_sync() {
 }
 
 #[tokio::test]
-async fn golden_transactions() {
+async fn transaction_messages_match_their_golden_bytes() {
     let message = encode_transactions(
         &[Bytes::from_static(&[1, 2]), Bytes::from_static(&[3])],
         MAX_TRANSACTIONS_MESSAGE_BYTES,
@@ -192,7 +192,7 @@ async fn golden_transactions() {
     };
     let mut bytes = Vec::new();
     codec
-        .write_request(&name(), &mut bytes, Incoming::Good(request.clone()))
+        .write_request(&name(), &mut bytes, InboundRequest::Good(request.clone()))
         .await
         .unwrap();
     assert_eq!(hex::encode(&bytes), "a16c7472616e73616374696f6e7381420102");
@@ -200,7 +200,7 @@ async fn golden_transactions() {
         .read_request(&name(), &mut bytes.as_slice())
         .await
         .unwrap();
-    assert_eq!(read, Incoming::Good(request));
+    assert_eq!(read, InboundRequest::Good(request));
     let mut bytes = Vec::new();
     codec
         .write_response(&name(), &mut bytes, TransactionsResponse { taken: 1 })
@@ -216,7 +216,7 @@ async fn too_long_and_malformed_messages_differ_from_broken_streams() {
     let long = vec![0; MAX_STATUS_BYTES + 1];
     for bad in [long.as_slice(), &[0xff; 40]] {
         let read = statuses().read_request(&name(), &mut &*bad).await.unwrap();
-        assert!(matches!(read, Incoming::Bad(_)), "{read:?}");
+        assert!(matches!(read, InboundRequest::Bad(_)), "{read:?}");
     }
     let read = statuses().read_request(&name(), &mut [].as_slice()).await;
     assert_eq!(read.unwrap_err().kind(), UnexpectedEof);
@@ -238,9 +238,9 @@ async fn a_status_or_a_request_near_overflow_does_not_decode() {
     let with = |height, epoch, sealed| {
         WireStatus::from(PeerStatus {
             height: Height(height),
-            oldest: Height(1),
+            oldest_height: Height(1),
             epoch: Epoch(epoch),
-            sealed: Some(Epoch(sealed)),
+            sealed_epoch: Some(Epoch(sealed)),
             ..status()
         })
     };
@@ -253,27 +253,27 @@ async fn a_status_or_a_request_near_overflow_does_not_decode() {
     ] {
         let mut bytes = Vec::new();
         statuses()
-            .write_request(&name(), &mut bytes, Incoming::Good(wire.clone()))
+            .write_request(&name(), &mut bytes, InboundRequest::Good(wire.clone()))
             .await
             .unwrap();
         let read = statuses()
             .read_request(&name(), &mut bytes.as_slice())
             .await
             .unwrap();
-        assert_eq!(read == Incoming::Good(wire), good, "{read:?}");
-        assert_eq!(matches!(&read, Incoming::Bad(_)), !good, "{read:?}");
+        assert_eq!(read == InboundRequest::Good(wire), good, "{read:?}");
+        assert_eq!(matches!(&read, InboundRequest::Bad(_)), !good, "{read:?}");
     }
     let mut bytes = Vec::new();
     let request = SyncRequest::blocks(Height(u64::MAX), 1);
     sync()
-        .write_request(&name(), &mut bytes, Incoming::Good(request))
+        .write_request(&name(), &mut bytes, InboundRequest::Good(request))
         .await
         .unwrap();
     let read = sync()
         .read_request(&name(), &mut bytes.as_slice())
         .await
         .unwrap();
-    assert!(matches!(read, Incoming::Bad(_)), "{read:?}");
+    assert!(matches!(read, InboundRequest::Bad(_)), "{read:?}");
 }
 
 #[test]
@@ -389,7 +389,7 @@ fn proofs_and_records_are_bounded_and_checked() {
 }
 
 #[tokio::test]
-async fn golden_adopted_block() {
+async fn a_sync_response_with_a_block_finalised_by_a_recovery_matches_its_golden_bytes() {
     let mut bytes = Vec::new();
     sync()
         .write_response(&name(), &mut bytes, SyncResponse::from(vec![adopted()]))

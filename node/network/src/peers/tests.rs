@@ -30,14 +30,14 @@ fn status() -> PeerStatus {
             genesis_hash: Hash([0; 32]),
         },
         height: Height(0),
-        oldest: Height(1),
-        head: Hash([0; 32]),
+        oldest_height: Height(1),
+        head_hash: Hash([0; 32]),
         epoch: Epoch(0),
-        sealed: None,
-        unfit: false,
+        sealed_epoch: None,
+        is_unfit: false,
         version: String::new(),
-        highest_vote_of_you: None,
-        seal_of_you: None,
+        receiver_highest_vote: None,
+        receiver_seal: None,
     }
 }
 
@@ -96,7 +96,7 @@ fn a_peer_is_connected_after_status_and_pong_and_until_pongs_stop() {
     peers.connected(start, &key(1), connection(1), None);
     peers.pong(start, &key(1), connection(1), Duration::from_millis(1));
     assert_eq!(peers.take_changes(start), []);
-    peers.status(start, 5, &key(1), status());
+    peers.status_received(start, 5, &key(1), status());
     assert_eq!(peers.take_changes(start), [PeerChange::Connected(key(1))]);
     assert_eq!(peers.take_changes(start + PONG_FRESH), []);
     let late = start + PONG_FRESH + Duration::from_millis(1);
@@ -151,13 +151,13 @@ fn statuses_are_exchanged_once_a_second_whichever_side_begins() {
         "the dialling side begins"
     );
     assert!(peers.take_due_statuses(start, |_| status()).is_empty());
-    peers.status(start, 5, &key(1), status());
-    peers.status_closed(start, &key(1));
+    peers.status_received(start, 5, &key(1), status());
+    peers.status_request_ended(start, &key(1));
     assert_eq!(
         peers.take_due_statuses(start + STATUS_DELAY, |_| status()),
         [key(2)]
     );
-    peers.status_closed(start + STATUS_DELAY, &key(2));
+    peers.status_request_ended(start + STATUS_DELAY, &key(2));
     assert_eq!(
         peers.take_due_statuses(start + STATUS_DELAY * 2, |_| status()),
         [key(2)],
@@ -197,7 +197,7 @@ fn a_banned_peer_is_admitted_and_dialled_once_its_ban_expires() {
     let start = Instant::now();
     let mut peers = peers(start);
     peers.set_allowed(start, &list(&[(1, &[A])]));
-    let ban = peers.charge(start, &key(1), Fault::WrongChain).unwrap();
+    let ban = peers.charge(start, &key(1), PeerFault::WrongChain).unwrap();
     assert!(!peers.is_admitted(start, &key(1)) && peers.take_due_dials(start).is_empty());
     assert!(peers.is_admitted(start + ban, &key(1)));
     assert_eq!(peers.take_due_dials(start + ban).len(), 1);
@@ -213,7 +213,7 @@ fn learned_addresses_survive_a_restart() {
     let own = [A, "/ip4/0.0.0.0/tcp/1", B].map(|text| text.parse().unwrap());
     peers.learn(&key(1), own.into_iter());
     peers.learn_second_hand(&key(1), "/ip4/10.0.0.8/tcp/8".parse().unwrap());
-    peers.status(start, 77, &key(1), status());
+    peers.status_received(start, 77, &key(1), status());
     let book = peers.take_book().unwrap();
     assert!(peers.take_book().is_none());
     let mut again = Peers::new(key(0), start, 1, book);
@@ -227,7 +227,7 @@ fn learned_addresses_survive_a_restart() {
 }
 
 #[test]
-fn too_many_addresses_are_left_out() {
+fn a_dial_uses_no_more_than_the_maximum_of_addresses_per_peer() {
     let start = Instant::now();
     let mut peers = peers(start);
     let many: Vec<_> = (1..100)
@@ -253,13 +253,13 @@ fn only_a_working_connection_that_its_peer_closes_is_evidence_of_an_exit() {
     let after_redial = |peers: &mut Peers| {
         let now = late + DIAL_BACKOFF_MAX;
         peers.take_due_dials(now);
-        peers.take_infos(now).unwrap()[0].closed_at
+        peers.take_infos(now).unwrap()[0].closed_by_peer_at
     };
 
     let mut exited = working();
     exited.closed_by_peer(second, &key(1), connection(1));
     assert_eq!(
-        exited.take_infos(second).unwrap()[0].closed_at,
+        exited.take_infos(second).unwrap()[0].closed_by_peer_at,
         None,
         "no redial yet"
     );
@@ -293,8 +293,8 @@ fn resting(now: Instant) -> Peers {
     peers.set_allowed(now, &list(&[(1, &[A])]));
     peers.connected(now, &key(1), connection(1), None);
     peers.status_sent(&key(1), status());
-    peers.status(now, 5, &key(1), status());
-    peers.set_pushes(&key(1), true);
+    peers.status_received(now, 5, &key(1), status());
+    peers.set_promised_to_push(&key(1), true);
     peers
 }
 
@@ -308,14 +308,18 @@ fn a_status_exchange_is_skipped_only_while_both_sides_are_up_to_date() {
         !peers.take_due_statuses(due, |_| status()).is_empty()
     };
     assert!(!asks_after(&|_| {}));
-    assert!(asks_after(&|peers| peers.set_pushes(&key(1), false)));
+    assert!(asks_after(
+        &|peers| peers.set_promised_to_push(&key(1), false)
+    ));
     assert!(asks_after(&|peers| peers.ask_all(start)));
-    assert!(asks_after(&|peers| peers.status_closed(start, &key(1))));
+    assert!(asks_after(
+        &|peers| peers.status_request_ended(start, &key(1))
+    ));
     let ahead = PeerStatus {
         height: Height(1),
         ..status()
     };
-    assert!(asks_after(&|peers| peers.status(
+    assert!(asks_after(&|peers| peers.status_received(
         start,
         5,
         &key(1),
@@ -323,7 +327,7 @@ fn a_status_exchange_is_skipped_only_while_both_sides_are_up_to_date() {
     )));
 
     let voted = PeerStatus {
-        highest_vote_of_you: Some(vec![1_u8].into()),
+        receiver_highest_vote: Some(vec![1_u8].into()),
         ..status()
     };
     assert_eq!(
@@ -350,7 +354,7 @@ fn timers_are_checked_at_their_deadlines_and_every_tick_while_a_peer_is_missing(
 }
 
 #[test]
-fn moving_sync_answers_excuse_a_late_pong_for_a_limited_time() {
+fn an_active_sync_transfer_extends_the_pong_deadline_for_a_limited_time() {
     let start = Instant::now();
     let mut peers = resting(start);
     let sync_bytes = peers.sync_bytes(&key(1)).unwrap();
@@ -368,7 +372,7 @@ fn moving_sync_answers_excuse_a_late_pong_for_a_limited_time() {
 }
 
 #[test]
-fn a_peer_that_may_be_gone_is_not_dialled_for_ever() {
+fn an_optional_peer_is_no_longer_dialled_after_ten_failed_dials() {
     let mut now = Instant::now();
     let mut peers = peers(now);
     peers.set_allowed(now, &list(&[(1, &[A]), (2, &[A])]));
@@ -425,7 +429,7 @@ fn a_peer_without_heartbeats_is_pinged_every_second() {
 }
 
 #[test]
-fn heartbeats_replace_pings_and_their_end_is_noticed_as_soon() {
+fn heartbeats_replace_pings_without_delaying_the_detection_of_a_silent_peer() {
     let mut now = Instant::now();
     let mut peers = answering(now);
     for _ in 0..8 {
@@ -456,7 +460,7 @@ fn heartbeats_do_not_keep_a_connection_that_answers_no_ping() {
 }
 
 #[test]
-fn a_heartbeat_proves_neither_of_two_connections() {
+fn a_peer_with_two_connections_is_pinged_on_both_despite_its_heartbeats() {
     let start = Instant::now();
     let mut peers = answering(start);
     peers.connected(start, &key(1), connection(2), None);
@@ -467,7 +471,7 @@ fn a_heartbeat_proves_neither_of_two_connections() {
 }
 
 #[test]
-fn heartbeats_are_evidence_of_an_exit_unless_they_waited_for_a_paused_process() {
+fn a_close_after_steady_heartbeats_counts_as_a_peer_exit_but_not_after_a_delayed_burst() {
     let start = Instant::now();
     let is_exit = |seconds: &[u32]| {
         let mut peers = answering(start);
@@ -508,7 +512,7 @@ fn one_side_closes_the_second_connection_to_one_process_while_the_first_one_work
 }
 
 #[test]
-fn heartbeats_need_announcements_from_release_0_5_and_a_relay_once_a_connection_is_late() {
+fn a_peer_without_a_process_id_counts_as_release_0_5_and_a_late_validator_as_unheard() {
     let start = Instant::now();
     let mut peers = answering(start);
     assert!(!peers.relays_in_doubt(&key(1)));
@@ -519,7 +523,7 @@ fn heartbeats_need_announcements_from_release_0_5_and_a_relay_once_a_connection_
 }
 
 #[test]
-fn only_validators_must_be_reached_and_heard() {
+fn reachability_and_silence_checks_count_only_peers_that_are_validators() {
     let start = Instant::now();
     let late = start + DOUBTED_AFTER + TICK;
     // The first peer hangs, and the second is offline.

@@ -9,7 +9,7 @@ const PERIOD: Duration = Duration::from_millis(50);
 
 /// Runs a transfer that moves `bytes` whenever it is polled, which is at least once a period, and
 /// that ends after ten periods.
-async fn transfer(speed: MinSpeed, bytes: usize) -> Result<(), TooSlow> {
+async fn transfer(speed: MinSpeed, bytes: usize) -> Result<(), TransferTooSlow> {
     let counter = ByteCounter::default();
     let mut polls = 0;
     let moving = poll_fn(|_| {
@@ -36,7 +36,7 @@ async fn a_transfer_that_drips_bytes_is_given_up() {
 }
 
 #[tokio::test]
-async fn bytes_from_before_a_period_do_not_excuse_silence() {
+async fn a_transfer_that_goes_silent_after_a_large_burst_times_out() {
     let counter = ByteCounter::default();
     let burst_then_silence = async {
         counter.add(10 << 20);
@@ -49,12 +49,12 @@ async fn bytes_from_before_a_period_do_not_excuse_silence() {
 }
 
 #[tokio::test]
-async fn no_speed_extends_a_deadline() {
+async fn a_fixed_deadline_ends_even_a_fast_transfer() {
     assert!(transfer(MinSpeed::deadline(PERIOD), 1 << 30).await.is_err());
 }
 
 #[test]
-fn repeated_lowering_ends_at_a_speed_that_every_transfer_keeps() {
+fn lowering_the_minimum_speed_repeatedly_ends_at_zero() {
     let lowest = (0..9).fold(MinSpeed::PREFERRED, |speed, _| speed.lowered());
     assert_eq!(lowest.check(0), Ok(()));
 }

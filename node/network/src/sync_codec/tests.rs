@@ -10,7 +10,7 @@ async fn an_answer_that_breaks_off_is_a_timeout_and_not_garbage() {
     let answer = SyncResponse::items([Bytes::from(vec![7; 10_000])].into_iter());
     let mut bytes = Vec::new();
     SyncCodec::new()
-        .write_response(&PROTOCOL, &mut bytes, (answer, Transfer::default()))
+        .write_response(&PROTOCOL, &mut bytes, (answer, SyncTransfer::default()))
         .await
         .unwrap();
 
@@ -29,7 +29,11 @@ async fn an_answer_of_empty_items_is_accepted_unless_it_is_padded() {
     let answer = SyncResponse::items(std::iter::repeat_n(Bytes::new(), MAX_SYNC_BLOCKS));
     let mut bytes = Vec::new();
     SyncCodec::new()
-        .write_response(&PROTOCOL, &mut bytes, (answer.clone(), Transfer::default()))
+        .write_response(
+            &PROTOCOL,
+            &mut bytes,
+            (answer.clone(), SyncTransfer::default()),
+        )
         .await
         .unwrap();
 

@@ -137,7 +137,7 @@ async fn half_dead_connection() -> Duration {
         .await;
     let seen = stays.network.peers();
     assert!(
-        seen[0].connected,
+        seen[0].is_connected,
         "it saw the connection die, too: {seen:?}"
     );
     let begun = std::time::Instant::now();
@@ -186,7 +186,7 @@ async fn gossip_passes_both_ways_after_one_side_alone_saw_the_connection_die() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn gossip_passes_after_each_repair() {
+async fn gossip_works_after_resubscribing_reconnecting_and_restarting_the_network() {
     let mut nodes = mesh(&[1, 2, 3]).await;
     let keys: Vec<PublicKey> = nodes.iter().map(Node::key).collect();
     let (first, others) = nodes.split_at_mut(1);

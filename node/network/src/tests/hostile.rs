@@ -11,7 +11,7 @@ use libp2p::{
 
 use super::{
     super::{
-        behaviour::{Topics, chain_label},
+        behaviour::{GossipTopics, chain_label},
         codec::WireStatus,
         identity,
     },
@@ -98,7 +98,7 @@ fn rogue_swarm(seed: u8) -> Swarm<RogueBehaviour> {
         let protocol = [(StreamProtocol::new(name), support)];
         rr::Behaviour::with_codec(Raw, protocol, rr::Config::default())
     };
-    let topics = Topics::new(&chain(1));
+    let topics = GossipTopics::new(&chain(1));
     SwarmBuilder::with_existing_identity(identity::keypair(&key(seed)))
         .with_tokio()
         .with_tcp(
@@ -144,21 +144,21 @@ async fn good_status() -> Vec<u8> {
     let status = WireStatus::from(PeerStatus {
         chain: chain(1),
         height: Height(1_000),
-        oldest: Height(1),
-        head: Hash([0; 32]),
+        oldest_height: Height(1),
+        head_hash: Hash([0; 32]),
         epoch: Epoch(0),
-        sealed: None,
-        unfit: false,
+        sealed_epoch: None,
+        is_unfit: false,
         version: String::new(),
-        highest_vote_of_you: None,
-        seal_of_you: None,
+        receiver_highest_vote: None,
+        receiver_seal: None,
     });
     let mut bytes = Vec::new();
     codec::LimitedCodec::<WireStatus, WireStatus>::new(4_096, 4_096)
         .write_request(
             &StreamProtocol::new("/x"),
             &mut bytes,
-            codec::Incoming::Good(status),
+            codec::InboundRequest::Good(status),
         )
         .await
         .unwrap();
@@ -171,7 +171,7 @@ async fn rogue(seed: u8, victim: &Node, attack: Attack) -> JoinHandle<()> {
     let status = good_status().await;
     let target: Multiaddr = victim.network.local_addresses()[0].parse().unwrap();
     let peer = identity::peer_id(&victim.key());
-    let topics = Topics::new(&chain(1));
+    let topics = GossipTopics::new(&chain(1));
     victim
         .network
         .set_allowed(BTreeMap::from([(key(seed).public(), Vec::new())]))
@@ -226,7 +226,7 @@ async fn cut(victim: Node, seed: u8, rogue: JoinHandle<()>) {
         .until("ban", |peers| {
             peers
                 .iter()
-                .any(|peer| peer.key == key(seed).public() && peer.banned && !peer.connected)
+                .any(|peer| peer.key == key(seed).public() && peer.is_banned && !peer.is_connected)
         })
         .await;
     rogue.abort();
@@ -305,7 +305,7 @@ async fn answers_are_refused(seed: u8, bytes: Vec<u8>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn garbage_for_blocks_costs_the_connection() {
+async fn a_peer_that_answers_a_block_request_with_garbage_is_disconnected() {
     answers_are_refused(11, vec![0xff; 1_000]).await;
 }
 
@@ -360,7 +360,7 @@ async fn oversized_records_cost_the_connection() {
 async fn rejected_records_cost_the_connection() {
     let mut victim = Node::start(122).await;
     let rogue = rogue(22, &victim, Attack::Record(300)).await;
-    for _ in 0..limits::BAN_SCORE.div_ceil(Fault::InvalidMessage.points()) {
+    for _ in 0..limits::BAN_SCORE.div_ceil(PeerFault::InvalidMessage.points()) {
         let token = victim
             .expect("a record", |event| match event {
                 NetworkEvent::Record { token, .. } => Some(token),
@@ -414,7 +414,7 @@ async fn rejected_messages_cost_the_connection() {
         },
     )
     .await;
-    for _ in 0..limits::BAN_SCORE.div_ceil(Fault::InvalidMessage.points()) {
+    for _ in 0..limits::BAN_SCORE.div_ceil(PeerFault::InvalidMessage.points()) {
         let (_, _, token) = victim.expect_consensus().await;
         victim.network.reject(token);
     }
@@ -442,7 +442,7 @@ async fn a_peer_that_is_not_allowed_is_disconnected_at_once() {
     host.network.set_allowed(no_peers()).await;
     host.until("cut", |peers| peers.is_empty()).await;
     guest
-        .until("cut", |peers| peers.iter().all(|peer| !peer.connected))
+        .until("cut", |peers| peers.iter().all(|peer| !peer.is_connected))
         .await;
 }
 
@@ -452,7 +452,11 @@ async fn a_peer_of_another_chain_is_refused() {
     one.allow(&[&two]).await;
     two.allow(&[&one]).await;
     // The side that finds out first disconnects; the other may never find out.
-    let refused = |peers: &[PeerInfo]| peers.iter().any(|peer| peer.banned && !peer.connected);
+    let refused = |peers: &[PeerInfo]| {
+        peers
+            .iter()
+            .any(|peer| peer.is_banned && !peer.is_connected)
+    };
     tokio::select! {
         () = one.until("refusal", refused) => {}
         () = two.until("refusal", refused) => {}

@@ -85,7 +85,7 @@ async fn a_second_connection_is_closed_while_the_chain_is_idle() {
         }
     }
     for node in [&a, &b] {
-        assert_eq!(node.network.peers()[0].closed_at, None, "no exit");
+        assert_eq!(node.network.peers()[0].closed_by_peer_at, None, "no exit");
         let bytes = [&b"after"[..], &node.key().0].concat();
         node.network.publish_directly(bytes).unwrap();
     }
@@ -95,7 +95,7 @@ async fn a_second_connection_is_closed_while_the_chain_is_idle() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_direct_heartbeat_is_not_offered_to_others() {
+async fn a_directly_sent_heartbeat_is_not_relayed_but_votes_are() {
     let (a, mut b) = pair().await;
     let mut c = Node::start(3).await;
     b.allow(&[&a, &c]).await;

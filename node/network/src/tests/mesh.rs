@@ -123,7 +123,7 @@ async fn votes_are_relayed_where_their_author_does_not_reach_everybody() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn offline_observers_cause_no_relays_until_one_gets_a_seat() {
+async fn an_offline_peer_turns_direct_sends_into_relayed_gossip_only_if_it_is_a_validator() {
     let mut nodes = mesh(&[1, 2]).await;
     let (author, receiver) = (nodes[0].network.clone(), &mut nodes[1]);
     let listed = (2..=200).map(|seed| (key(seed).public(), Vec::new()));
@@ -149,7 +149,7 @@ async fn offline_observers_cause_no_relays_until_one_gets_a_seat() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_observer_that_reaches_one_validator_hears_the_other_and_is_heard() {
+async fn an_observer_connected_to_one_validator_exchanges_gossip_with_another_through_it() {
     let (mut far, mut near) = (Node::start(1).await, Node::start(2).await);
     let mut observer = Node::start(3).await;
     let validators = [far.key(), near.key()];
@@ -205,7 +205,7 @@ async fn an_accepted_direct_message_is_offered_to_a_peer_that_lacks_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_what_is_cheap_to_relay_to_all_goes_directly() {
+async fn only_messages_within_the_size_limit_are_sent_directly_to_peers() {
     let mut nodes = mesh(&[1, 2, 3]).await;
     let most = limits::MAX_DIRECT_RELAY_BYTES / 2;
     for (length, is_direct) in [(most, true), (most + 1, false)] {
@@ -233,7 +233,7 @@ async fn the_largest_messages_pass() {
 
     let block = SyncBlock {
         records: Vec::new(),
-        block: Bytes::from(vec![8; MAX_BLOCK_BYTES]),
+        encoded_block: Bytes::from(vec![8; MAX_BLOCK_BYTES]),
         proof: FinalityProof::Certificate(CommitCertificate {
             epoch: Epoch(0),
             height: Height(5),
@@ -302,7 +302,7 @@ async fn statuses_are_answered_and_follow_the_head() {
     let status = nodes[0].network.request_status(other).await.unwrap();
     assert_eq!(status.height, Height(2));
     assert_eq!(
-        status.highest_vote_of_you,
+        status.receiver_highest_vote,
         Some(Bytes::from_static(b"vote"))
     );
     *nodes[1].height.lock() = 50;
@@ -323,7 +323,7 @@ async fn a_peer_that_comes_back_elsewhere_is_dialled_there() {
     b.allow(&[&a]).await;
     a.expect_connected(&[b.key()]).await;
     b.stop().await;
-    a.until("loss", |peers| peers.iter().all(|peer| !peer.connected))
+    a.until("loss", |peers| peers.iter().all(|peer| !peer.is_connected))
         .await;
     let again = Node::start(2).await;
     // It lets the other in but does not know where it is.
@@ -348,7 +348,7 @@ async fn a_node_dials_while_its_port_is_in_use_at_another_address() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restarted_node_finds_its_peers_by_its_book() {
+async fn a_restarted_node_reconnects_from_its_saved_address_book() {
     let dir = tempfile::tempdir().unwrap();
     let book = dir.path().join("peers.json");
     let a = Node::start(1).await;
@@ -372,7 +372,7 @@ async fn a_restarted_node_finds_its_peers_by_its_book() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn further_peers_are_found_through_the_first() {
+async fn a_node_discovers_the_addresses_of_other_peers_through_its_first_peer() {
     let (a, b, c) = (
         Node::start(1).await,
         Node::start(2).await,
@@ -434,7 +434,7 @@ mod timed {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn gossip_is_quick() {
+    async fn median_gossip_latency_among_four_nodes_is_below_500_ms() {
         let mut nodes = mesh(&[1, 2, 3, 4]).await;
         let mut times = Vec::new();
         for round in 0..200_u32 {

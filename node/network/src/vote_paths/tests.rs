@@ -13,7 +13,7 @@ struct World {
     start: Instant,
     now: Instant,
     paths: VotePaths,
-    view: View,
+    view: VoteObservations,
     /// Validators whose statuses show what this node signs.
     hears: Vec<u8>,
     taken: Vec<(u64, RepairStep)>,
@@ -22,29 +22,29 @@ struct World {
 impl World {
     fn new(n: u8, quorum: usize) -> Self {
         let start = Instant::now();
-        let seen = |i| Seen {
+        let seen = |i| ValidatorObservation {
             key: key(i),
-            connected: true,
-            missing_since: None,
-            holds: Some((start, Some(place(1)))),
+            is_connected: true,
+            votes_missing_since: None,
+            highest_own_vote_received: Some((start, Some(place(1)))),
         };
         Self {
             start,
             now: start,
             paths: VotePaths::new(0),
-            view: View {
-                signed: Some((place(1), start)),
+            view: VoteObservations {
+                last_own_vote: Some((place(1), start)),
                 quiet_since: None,
-                quorum,
-                others: (2..=n).map(seen).collect(),
+                quorum_size: quorum,
+                other_validators: (2..=n).map(seen).collect(),
             },
             hears: (2..=n).collect(),
             taken: Vec::new(),
         }
     }
 
-    fn peer(&mut self, i: u8) -> &mut Seen {
-        let mut others = self.view.others.iter_mut();
+    fn peer(&mut self, i: u8) -> &mut ValidatorObservation {
+        let mut others = self.view.other_validators.iter_mut();
         others.find(|seen| seen.key == key(i)).unwrap()
     }
 
@@ -53,16 +53,19 @@ impl World {
         self.taken.clear();
         for _ in 0..2 * seconds {
             self.now += Duration::from_millis(500);
-            for seen in &mut self.view.others {
-                if let Some((at, holds)) = &mut seen.holds {
+            for seen in &mut self.view.other_validators {
+                if let Some((at, holds)) = &mut seen.highest_own_vote_received {
                     *at = self.now;
                     if self.hears.iter().any(|i| key(*i) == seen.key) {
-                        *holds = self.view.signed.map(|(place, _)| place);
+                        *holds = self.view.last_own_vote.map(|(place, _)| place);
                     }
                 }
             }
             let elapsed = (self.now - self.start).as_millis() as u64 / 500;
-            self.view.signed = self.view.signed.map(|_| (place(1 + elapsed), self.now));
+            self.view.last_own_vote = self
+                .view
+                .last_own_vote
+                .map(|_| (place(1 + elapsed), self.now));
             for step in self.paths.step(self.now, &self.view) {
                 let at = (self.now - self.start).as_secs();
                 self.taken.push((at, step));
@@ -73,11 +76,11 @@ impl World {
 }
 
 #[test]
-fn nothing_is_done_while_votes_pass() {
+fn no_connection_is_repaired_while_votes_are_delivered() {
     let mut world = World::new(4, 3);
     assert_eq!(world.run(120), []);
     // Nor while nobody is to be expected to vote, or there is nobody.
-    world.peer(2).holds = None;
+    world.peer(2).highest_own_vote_received = None;
     assert_eq!(world.run(120), []);
     assert_eq!(World::new(1, 1).run(120), []);
 }
@@ -112,13 +115,13 @@ fn the_path_to_a_peer_whose_votes_are_missing_is_repaired() {
     use RepairStep::{Announce, Reconnect};
     let mut world = World::new(4, 3);
     world.run(1);
-    world.peer(2).missing_since = Some(world.now);
+    world.peer(2).votes_missing_since = Some(world.now);
     let steps = world.run(6);
     assert_eq!(steps, [(4, Announce(key(2))), (6, Reconnect(key(2)))]);
     // A vote now and then: no trouble of three seconds.
     let mut world = World::new(4, 3);
     for _ in 0..20 {
-        world.peer(2).missing_since = Some(world.now);
+        world.peer(2).votes_missing_since = Some(world.now);
         assert_eq!(world.run(2), []);
     }
 }
@@ -127,13 +130,13 @@ fn the_path_to_a_peer_whose_votes_are_missing_is_repaired() {
 fn idle_after_a_skipped_height() -> World {
     let mut world = World::new(4, 3);
     world.run(1);
-    world.peer(2).missing_since = Some(world.now);
+    world.peer(2).votes_missing_since = Some(world.now);
     world.view.quiet_since = Some(world.now);
     world
 }
 
 #[test]
-fn a_height_skipped_before_a_pause_is_no_trouble() {
+fn a_vote_skipped_just_before_the_chain_goes_idle_triggers_no_repair() {
     let mut world = idle_after_a_skipped_height();
     assert_eq!(world.run(60), []);
     world.view.quiet_since = None;
@@ -153,10 +156,10 @@ fn votes_that_are_lost_on_an_idle_chain_are_missed_at_the_next_block() {
 #[test]
 fn a_new_connection_gets_a_grace_period() {
     let mut world = World::new(4, 3);
-    world.peer(2).missing_since = Some(world.start);
-    world.peer(2).connected = false;
+    world.peer(2).votes_missing_since = Some(world.start);
+    world.peer(2).is_connected = false;
     assert_eq!(world.run(60), [], "it is dialled anyway");
-    world.peer(2).connected = true;
+    world.peer(2).is_connected = true;
     assert_eq!(world.run(3), []);
     assert_eq!(world.run(1), [(63, RepairStep::Announce(key(2)))]);
 }
@@ -168,7 +171,7 @@ fn an_old_status_is_no_evidence_of_a_lost_vote() {
     let old = world.now;
     for _ in 0..60 {
         world.now += Duration::from_millis(500);
-        world.view.signed = Some((place(500), old));
+        world.view.last_own_vote = Some((place(500), old));
         assert_eq!(world.paths.step(world.now, &world.view), []);
     }
 }
@@ -210,16 +213,16 @@ fn the_network_is_restarted_where_a_quorum_is_out_of_reach_and_not_more_often_th
 fn disconnected_validators_alone_cause_no_restart() {
     let mut world = World::new(4, 3);
     for gone in [2, 3] {
-        world.peer(gone).connected = false;
+        world.peer(gone).is_connected = false;
     }
     assert_eq!(world.run(120), [], "the third one is reached");
-    world.peer(4).connected = false;
+    world.peer(4).is_connected = false;
     assert_eq!(world.run(3), [(120, RepairStep::Restart)], "nobody is");
     // A node that does not vote leaves its network alone.
     let mut world = World::new(4, 3);
-    world.view.signed = None;
+    world.view.last_own_vote = None;
     for i in 2..=4 {
-        world.peer(i).connected = false;
+        world.peer(i).is_connected = false;
     }
     assert_eq!(world.run(120), []);
 }
@@ -240,16 +243,16 @@ fn restart_jitter_differs_between_nodes_and_is_bounded() {
 }
 
 #[test]
-fn a_status_is_asked_for_when_it_can_show_a_lost_vote() {
+fn peer_statuses_are_requested_only_once_our_vote_should_have_arrived() {
     let mut world = World::new(2, 2);
     let (start, due) = (world.start, world.start + ANNOUNCE_AFTER);
     assert_eq!(world.paths.step(start, &world.view), []);
     assert!(!world.paths.needs_statuses(due, &world.view));
-    world.view.signed = Some((place(2), start));
+    world.view.last_own_vote = Some((place(2), start));
     assert_eq!(world.paths.step(start, &world.view), []);
     assert!(!world.paths.needs_statuses(start, &world.view));
     assert!(world.paths.needs_statuses(due, &world.view));
-    world.peer(2).holds = Some((due, Some(place(1))));
+    world.peer(2).highest_own_vote_received = Some((due, Some(place(1))));
     assert_eq!(
         world.paths.step(due, &world.view),
         [RepairStep::Announce(key(2))]

@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn a_delay_is_made_without_a_runtime() {
+    fn a_delay_can_be_created_outside_a_tokio_runtime() {
         let delay = Delay::new(Duration::ZERO);
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_time()

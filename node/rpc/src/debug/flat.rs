@@ -11,32 +11,32 @@ use serde_json::Value;
 
 use super::{
     raw,
-    traces::{Before, Options},
+    traces::{BlockPreState, TraceOptions},
 };
 use crate::{
-    Answer, Rpc,
+    Answer, RpcServerState,
     answers::AnswerBuffer,
     call::RpcCall,
     error::RpcError,
-    params::{AddressParam, BlockParam, BoundedVec, Count, NumberOrTag, Params},
+    params::{AddressParam, BlockParam, BoundedVec, FeeHistoryBlockCount, NumberOrTag, Params},
 };
 
 /// The most senders, and the most receivers, in a filter (geth's bound for logs).
 const MAX_ADDRESSES: usize = 1_000;
 
 /// Returns the options that select the flat call tracer.
-pub(super) fn options() -> Options {
+pub(super) fn options() -> TraceOptions {
     let config = FlatCallConfig::default();
-    Options::of(GethDebugTracingOptions::flat_call_tracer(config))
+    TraceOptions::with_tracer(GethDebugTracingOptions::flat_call_tracer(config))
 }
 
 /// Writes flat traces as one list.
-pub(super) struct FlatList {
+pub(super) struct FlatTraceWriter {
     answer: AnswerBuffer,
     trace_count: u64,
 }
 
-impl FlatList {
+impl FlatTraceWriter {
     pub(super) fn begin(rpc: &RpcCall) -> Result<Self, RpcError> {
         let mut answer = rpc.answer();
         answer.push(b"[")?;
@@ -74,9 +74,9 @@ pub(crate) fn transaction(rpc: &RpcCall, hash: &B256) -> Answer {
         return rpc.json(&Value::Null);
     };
     let stored = raw::block(rpc, BlockParam::Number(height))?;
-    let before = Before::of(rpc, &stored, None)?;
+    let before = BlockPreState::load(rpc, &stored, None)?;
 
-    let mut list = FlatList::begin(rpc)?;
+    let mut list = FlatTraceWriter::begin(rpc)?;
     let options = options();
     before.trace(rpc, &options, &options.deadline(rpc), index, |_, trace| {
         for trace in flat_traces(trace.result) {
@@ -93,9 +93,9 @@ pub(crate) fn block(rpc: &RpcCall, block_id: BlockParam) -> Answer {
         return rpc.json(&Value::Null);
     };
 
-    let mut list = FlatList::begin(rpc)?;
+    let mut list = FlatTraceWriter::begin(rpc)?;
     if stored.block.header.number > rpc.origin_height() {
-        let before = Before::of(rpc, &stored, None)?;
+        let before = BlockPreState::load(rpc, &stored, None)?;
         let options = options();
         before.trace(rpc, &options, &options.deadline(rpc), 0, |_, trace| {
             for trace in flat_traces(trace.result) {
@@ -122,22 +122,22 @@ struct Description {
     #[serde(default)]
     mode: TraceFilterMode,
     #[serde(default)]
-    after: Option<Count>,
+    after: Option<FeeHistoryBlockCount>,
     #[serde(default)]
-    count: Option<Count>,
+    count: Option<FeeHistoryBlockCount>,
 }
 
 /// A `trace_filter` request: the traces of a range of blocks, selected by sender and receiver.
-pub(crate) struct Filter {
+pub(crate) struct TraceFilterRequest {
     from_block: BlockParam,
     to_block: BlockParam,
     address_filter: TraceFilter,
     /// The number of matching traces to skip.
-    offset: u64,
+    traces_to_skip: u64,
     max_traces: u64,
 }
 
-impl Filter {
+impl TraceFilterRequest {
     /// Parses the only parameter.
     pub(crate) fn read(params: &Params<'_>) -> Result<Self, RpcError> {
         params.at_most(1)?;
@@ -157,13 +157,13 @@ impl Filter {
                 .from_address(addresses(described.from_address))
                 .to_address(addresses(described.to_address))
                 .mode(described.mode),
-            offset: described.after.map_or(0, |after| after.0),
+            traces_to_skip: described.after.map_or(0, |after| after.0),
             max_traces: described.count.map_or(u64::MAX, |count| count.0),
         })
     }
 
     /// Returns the first and the last height to trace. Any tag stands for the head.
-    fn height_range(&self, rpc: &Rpc) -> Result<(u64, u64), RpcError> {
+    fn height_range(&self, rpc: &RpcServerState) -> Result<(u64, u64), RpcError> {
         let head = rpc.head_height();
         let height_of = |block| match block {
             BlockParam::Number(number) => number,
@@ -187,14 +187,14 @@ impl Filter {
     pub(crate) fn answer(&self, rpc: &RpcCall) -> Answer {
         let (from, to) = self.height_range(rpc)?;
         let matcher = self.address_filter.matcher();
-        let mut traces_to_skip = self.offset;
+        let mut traces_to_skip = self.traces_to_skip;
 
         let options = options();
         // All blocks share one deadline, so that the whole call pauses for at most half of its
         // timeout.
         let deadline = options.deadline(rpc);
 
-        let mut list = FlatList::begin(rpc)?;
+        let mut list = FlatTraceWriter::begin(rpc)?;
         for height in from.max(rpc.origin_height() + 1)..=to {
             rpc.call_deadline.check()?;
             if list.trace_count >= self.max_traces {
@@ -207,7 +207,7 @@ impl Filter {
                 continue;
             }
 
-            let before = Before::of(rpc, &stored, None)?;
+            let before = BlockPreState::load(rpc, &stored, None)?;
             before.trace(rpc, &options, &deadline, 0, |_, trace| {
                 for trace in flat_traces(trace.result) {
                     if list.trace_count >= self.max_traces {

@@ -8,11 +8,12 @@ use axolotl_chain::StoredBlock;
 use axolotl_ledger::block::ethereum_encoding;
 
 use crate::{
-    Answer, Rpc, call::RpcCall, error::RpcError, eth::blocks::need_receipts, params::BlockParam,
+    Answer, RpcServerState, call::RpcCall, error::RpcError, eth::blocks::check_receipts_held,
+    params::BlockParam,
 };
 
 /// Returns the block that a `debug` method names. These methods treat an unknown block as an error.
-pub(super) fn block(rpc: &Rpc, block: BlockParam) -> Result<Arc<StoredBlock>, RpcError> {
+pub(super) fn block(rpc: &RpcServerState, block: BlockParam) -> Result<Arc<StoredBlock>, RpcError> {
     rpc.block(block)?.ok_or_else(|| match block {
         BlockParam::Hash(hash) => rpc.not_found(format!("block {hash} not found")),
         BlockParam::Number(number) => RpcError::server(format!("block #{number} not found")),
@@ -36,7 +37,7 @@ pub(crate) fn raw_block(rpc: &RpcCall, block_id: BlockParam) -> Answer {
 /// Answers `debug_getRawReceipts`.
 pub(crate) fn raw_receipts(rpc: &RpcCall, block_id: BlockParam) -> Answer {
     let stored = block(rpc, block_id)?;
-    need_receipts(&stored)?;
+    check_receipts_held(&stored)?;
 
     let encoded: Vec<_> = stored
         .receipts

@@ -5,12 +5,12 @@ use alloy_rpc_types_trace::parity::{TraceResults, TraceResultsWithTransactionHas
 use serde_json::Value;
 
 use super::{
-    flat::{self, FlatList, flat_traces},
+    flat::{self, FlatTraceWriter, flat_traces},
     raw,
-    traces::{Before, Options, Trace, TracedCall},
+    traces::{BlockPreState, TraceOptions, TracedCall, TracerOutput},
 };
 use crate::{
-    Answer, Rpc,
+    Answer, RpcServerState,
     call::RpcCall,
     error::RpcError,
     eth::request::Description,
@@ -35,14 +35,14 @@ impl TraceTypes {
         Ok(Self(types.0))
     }
 
-    fn options(&self) -> Options {
+    fn options(&self) -> TraceOptions {
         let mut options = flat::options();
-        options.has_diff = self.0.contains(&TraceType::StateDiff);
+        options.includes_state_diff = self.0.contains(&TraceType::StateDiff);
         options
     }
 
     /// Returns the call's output and the requested parts of its trace.
-    fn select(&self, trace: Trace) -> TraceResults {
+    fn select(&self, trace: TracerOutput) -> TraceResults {
         let calls = flat_traces(trace.result);
         let output = calls
             .first()
@@ -57,7 +57,7 @@ impl TraceTypes {
 
         TraceResults {
             output,
-            state_diff: trace.diff,
+            state_diff: trace.state_diff,
             trace: call_traces,
             vm_trace: None,
         }
@@ -72,9 +72,9 @@ pub(crate) fn block(rpc: &RpcCall, block_id: BlockParam, types: &TraceTypes) -> 
     let transactions = &stored.block.transactions;
     let options = types.options();
 
-    let mut list = FlatList::begin(rpc)?;
+    let mut list = FlatTraceWriter::begin(rpc)?;
     if !transactions.is_empty() {
-        let before = Before::of(rpc, &stored, None)?;
+        let before = BlockPreState::load(rpc, &stored, None)?;
         before.trace(rpc, &options, &options.deadline(rpc), 0, |index, trace| {
             list.push(&TraceResultsWithTransactionHash {
                 full_trace: types.select(trace),
@@ -93,7 +93,7 @@ pub(crate) fn transaction(rpc: &RpcCall, hash: &B256, types: &TraceTypes) -> Ans
         return rpc.json(&Value::Null);
     };
     let stored = raw::block(rpc, BlockParam::Number(height))?;
-    let before = Before::of(rpc, &stored, None)?;
+    let before = BlockPreState::load(rpc, &stored, None)?;
     let options = types.options();
 
     let mut answer = rpc.answer();
@@ -108,14 +108,14 @@ pub(crate) fn transaction(rpc: &RpcCall, hash: &B256, types: &TraceTypes) -> Ans
 }
 
 /// A `trace_call` request.
-pub(crate) struct AdHocCall {
+pub(crate) struct TraceCallRequest {
     call: TracedCall,
-    types: TraceTypes,
+    trace_types: TraceTypes,
 }
 
-impl AdHocCall {
+impl TraceCallRequest {
     /// Parses the parameters: the call, the trace types and the block.
-    pub(crate) fn read(rpc: &Rpc, params: &Params<'_>) -> Result<Self, RpcError> {
+    pub(crate) fn read(rpc: &RpcServerState, params: &Params<'_>) -> Result<Self, RpcError> {
         params.at_most(3)?;
         let description: Description = params.object(0)?;
         let types = TraceTypes::read(params)?;
@@ -123,11 +123,14 @@ impl AdHocCall {
 
         let request = description.into_request(rpc.chain().spec().chain_id())?;
         let call = TracedCall::new(request, block, types.options());
-        Ok(Self { call, types })
+        Ok(Self {
+            call,
+            trace_types: types,
+        })
     }
 
     /// Traces the call on the state after the block.
     pub(crate) fn answer(&self, rpc: &RpcCall) -> Answer {
-        rpc.json(&self.types.select(self.call.run(rpc)?))
+        rpc.json(&self.trace_types.select(self.call.run(rpc)?))
     }
 }

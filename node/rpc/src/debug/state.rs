@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use alloy_primitives::{Address, B256, Bytes, hex};
 use axolotl_ledger::{
-    Overlay, TraceMemory,
+    StateOverlay, TraceMemory,
     state::{account_key, accounts_page, slots_page},
 };
 use serde::Serialize;
@@ -17,7 +17,7 @@ use crate::{
     Answer,
     call::RpcCall,
     error::RpcError,
-    params::{AddressParam, BlockParam, Count, Data, Params},
+    params::{AddressParam, BlockParam, Data, FeeHistoryBlockCount, Params},
 };
 
 /// The most accounts in an answer (geth's bound).
@@ -34,7 +34,7 @@ fn start_key(Data(bytes): &Data) -> B256 {
 }
 
 /// A `debug_accountRange` request.
-pub(crate) struct Accounts {
+pub(crate) struct AccountRangeRequest {
     block: BlockParam,
     start_key: B256,
     max_accounts: usize,
@@ -61,7 +61,7 @@ struct AccountPage {
     next: Option<B256>,
 }
 
-impl Accounts {
+impl AccountRangeRequest {
     /// Parses the parameters: the block, the first key, the number of accounts, and three flags
     /// that leave out code, storage, and accounts whose address is unknown.
     pub(crate) fn read(params: &Params<'_>) -> Result<Self, RpcError> {
@@ -127,7 +127,7 @@ impl Accounts {
 }
 
 /// A `debug_storageRangeAt` request.
-pub(crate) struct Storage {
+pub(crate) struct StorageRangeRequest {
     block: BlockParam,
     /// The storage is read as it was just before the block's transaction at this index.
     transaction_index: usize,
@@ -150,13 +150,13 @@ struct SlotPage {
     next_key: Option<B256>,
 }
 
-impl Storage {
+impl StorageRangeRequest {
     /// Parses the parameters: the block, the number of its transactions that have run, the account,
     /// the first key, and the number of slots.
     pub(crate) fn read(params: &Params<'_>) -> Result<Self, RpcError> {
         params.at_most(5)?;
-        let Count(index) = params.required(1)?;
-        let Count(count) = params.required(4)?;
+        let FeeHistoryBlockCount(index) = params.required(1)?;
+        let FeeHistoryBlockCount(count) = params.required(4)?;
         let AddressParam(address) = params.required(2)?;
         Ok(Self {
             block: params.required(0)?,
@@ -170,13 +170,13 @@ impl Storage {
     /// Returns the page of slots.
     pub(crate) fn answer(&self, rpc: &RpcCall) -> Answer {
         let stored = raw::block(rpc, self.block)?;
-        let before = traces::Before::of(rpc, &stored, None)?;
+        let before = traces::BlockPreState::load(rpc, &stored, None)?;
         let diff = before.diff_after(rpc, self.transaction_index)?;
-        let state = Overlay::new(before.view.state.as_ref(), &diff);
+        let state = StateOverlay::new(before.parent_state.state.as_ref(), &diff);
 
         let account = account_key(&self.address);
         let (found, next_key) = slots_page(&state, &account, self.start_key, self.max_slots)
-            .map_err(|error| rpc.state_failed(&before.view, error))?;
+            .map_err(|error| rpc.state_failed(&before.parent_state, error))?;
 
         let slots = found.into_iter().map(|(slot, value)| {
             let value = value.into();

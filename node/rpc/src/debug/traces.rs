@@ -14,14 +14,14 @@ use alloy_rpc_types_trace::{
 };
 use axolotl_chain::StoredBlock;
 use axolotl_ledger::{
-    CallRequest, FlatState, Overlay, Replay, StateDiff, StateOverrides, TraceError, TraceLimits,
-    trace_call,
+    BlockReplay, CallRequest, FlatState, StateDiff, StateOverlay, StateOverrides, TraceError,
+    TraceLimits, trace_call,
 };
 use serde::Deserialize;
 
 use super::raw;
 use crate::{
-    Answer, Rpc,
+    Answer, RpcServerState,
     answers::AnswerBuffer,
     call::RpcCall,
     error::RpcError,
@@ -29,10 +29,10 @@ use crate::{
         calls::call_error,
         request::{AccountOverrides, BlockOverrides, Description, state_overrides},
     },
-    params::{BlockParam, Count, Params, Quantity},
-    state::View,
-    trace_memory::GrowingMemory,
-    yielding::Yielding,
+    params::{BlockParam, FeeHistoryBlockCount, Params, Quantity},
+    state::BlockStateView,
+    trace_memory::TraceMemoryBudget,
+    yielding::YieldingTimeLimit,
 };
 
 /// How many blocks back geth looks for a state by default. Only the error message uses it.
@@ -59,7 +59,7 @@ fn parse_duration(text: &str) -> Result<Duration, RpcError> {
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct MoreOptions {
-    reexec: Option<Count>,
+    reexec: Option<FeeHistoryBlockCount>,
     state_overrides: Option<AccountOverrides>,
     block_overrides: Option<BlockOverrides>,
     tx_index: Option<Quantity>,
@@ -67,17 +67,17 @@ struct MoreOptions {
 
 /// How to trace.
 #[derive(Default)]
-pub(crate) struct Options {
+pub(crate) struct TraceOptions {
     tracer: GethDebugTracingOptions,
     timeout: Option<Duration>,
-    extra: MoreOptions,
+    extra_options: MoreOptions,
     /// Whether each trace includes the state changes of its transaction.
-    pub(super) has_diff: bool,
+    pub(super) includes_state_diff: bool,
 }
 
-impl Options {
+impl TraceOptions {
     /// Returns the default options with the given tracer.
-    pub(crate) fn of(tracer: GethDebugTracingOptions) -> Self {
+    pub(crate) fn with_tracer(tracer: GethDebugTracingOptions) -> Self {
         Self {
             tracer,
             ..Self::default()
@@ -91,40 +91,40 @@ impl Options {
         Ok(Self {
             tracer,
             timeout,
-            extra: params.optional_object(index)?.unwrap_or_default(),
-            has_diff: false,
+            extra_options: params.optional_object(index)?.unwrap_or_default(),
+            includes_state_diff: false,
         })
     }
 
     /// Returns the time limit of a trace that starts now. The trace may spend up to half of its
     /// timeout yielding to other threads.
-    pub(crate) fn deadline(&self, rpc: &RpcCall) -> Yielding {
+    pub(crate) fn deadline(&self, rpc: &RpcCall) -> YieldingTimeLimit {
         let max_timeout = rpc.limits().call_timeout;
         let timeout = self
             .timeout
             .map_or(max_timeout, |timeout| timeout.min(max_timeout));
-        Yielding::new(rpc.call_deadline.within(timeout), timeout / 2)
+        YieldingTimeLimit::new(rpc.call_deadline.within(timeout), timeout / 2)
     }
 }
 
 /// A tracer's result, and the struct logs (one per EVM step) that were serialized while it ran.
-pub(crate) struct Trace {
+pub(crate) struct TracerOutput {
     pub(crate) result: GethTrace,
-    pub(super) diff: Option<parity::StateDiff>,
+    pub(super) state_diff: Option<parity::StateDiff>,
     struct_logs: AnswerBuffer,
 }
 
-impl Trace {
+impl TracerOutput {
     fn new(
         rpc: &RpcCall,
         result: GethTrace,
         diff: Option<parity::StateDiff>,
-        memory: &GrowingMemory,
+        memory: &TraceMemoryBudget,
     ) -> Self {
         let struct_logs = memory.swap_steps(rpc.answer());
         Self {
             result,
-            diff,
+            state_diff: diff,
             struct_logs,
         }
     }
@@ -146,18 +146,18 @@ impl Trace {
 }
 
 /// A block, and the state before it.
-pub(crate) struct Before {
-    stored: Arc<StoredBlock>,
+pub(crate) struct BlockPreState {
+    block: Arc<StoredBlock>,
     /// The header and state of the parent block, or of the block itself if it is the genesis.
-    pub(super) view: View,
+    pub(super) parent_state: BlockStateView,
 }
 
-impl Before {
+impl BlockPreState {
     /// Reads the state before a block.
-    pub(crate) fn of(
-        rpc: &Rpc,
+    pub(crate) fn load(
+        rpc: &RpcServerState,
         stored: &Arc<StoredBlock>,
-        reexec: Option<&Count>,
+        reexec: Option<&FeeHistoryBlockCount>,
     ) -> Result<Self, RpcError> {
         let height = stored.block.header.number;
         let parent = height
@@ -168,7 +168,7 @@ impl Before {
         let parent = parent.max(rpc.origin_height());
 
         let view = rpc.view(BlockParam::Number(parent)).map_err(|mut error| {
-            let reexec = reexec.map_or(DEFAULT_REEXEC, |Count(blocks)| *blocks);
+            let reexec = reexec.map_or(DEFAULT_REEXEC, |FeeHistoryBlockCount(blocks)| *blocks);
             // Change only the message and keep the error's reason: another node may hold the block.
             error.message = format!(
                 "required historical state unavailable (reexec={reexec}): {}",
@@ -177,8 +177,8 @@ impl Before {
             error
         })?;
         Ok(Self {
-            stored: Arc::clone(stored),
-            view,
+            block: Arc::clone(stored),
+            parent_state: view,
         })
     }
 
@@ -187,35 +187,35 @@ impl Before {
     pub(crate) fn trace(
         &self,
         rpc: &RpcCall,
-        options: &Options,
-        deadline: &Yielding,
+        options: &TraceOptions,
+        deadline: &YieldingTimeLimit,
         first_index: usize,
-        mut on_trace: impl FnMut(usize, Trace) -> Result<bool, RpcError>,
+        mut on_trace: impl FnMut(usize, TracerOutput) -> Result<bool, RpcError>,
     ) -> Result<(), RpcError> {
         let memory = rpc.memory();
-        let to_rpc_error = |error| trace_error(rpc, &self.view, &memory, error);
+        let to_rpc_error = |error| trace_error(rpc, &self.parent_state, &memory, error);
         let limits = TraceLimits {
-            time: deadline,
-            memory: &memory,
+            time_limit: deadline,
+            memory_budget: &memory,
         };
 
-        let header = (&self.stored.block.header, self.stored.hash);
+        let header = (&self.block.block.header, self.block.hash);
         let spec = rpc.chain().spec();
-        let state = self.view.state.as_ref();
-        let mut replay = Replay::new(spec, header, state, options.tracer.clone(), limits)
+        let state = self.parent_state.state.as_ref();
+        let mut replay = BlockReplay::new(spec, header, state, options.tracer.clone(), limits)
             .map_err(to_rpc_error)?;
 
-        for (index, tx) in self.stored.block.transactions.iter().enumerate() {
+        for (index, tx) in self.block.block.transactions.iter().enumerate() {
             if index < first_index {
                 replay.skip(tx).map_err(to_rpc_error)?;
                 continue;
             }
 
-            let mut diff = options.has_diff.then(parity::StateDiff::default);
+            let mut diff = options.includes_state_diff.then(parity::StateDiff::default);
             let trace = replay
                 .trace_with_diff(tx, diff.as_mut())
                 .map_err(to_rpc_error)?;
-            let should_continue = on_trace(index, Trace::new(rpc, trace, diff, &memory))?;
+            let should_continue = on_trace(index, TracerOutput::new(rpc, trace, diff, &memory))?;
             if !should_continue {
                 break;
             }
@@ -226,26 +226,27 @@ impl Before {
 
     /// Returns the state changes of the block's first `count` transactions.
     pub(super) fn diff_after(&self, rpc: &RpcCall, count: usize) -> Result<StateDiff, RpcError> {
-        let transactions = &self.stored.block.transactions;
+        let transactions = &self.block.block.transactions;
         let Some(transactions) = transactions.get(..count) else {
             return Err(RpcError::server(format!(
                 "transaction index {count} out of range for block {}",
-                self.stored.hash
+                self.block.hash
             )));
         };
 
         let memory = rpc.memory();
-        let to_rpc_error = |error| trace_error(rpc, &self.view, &memory, error);
+        let to_rpc_error = |error| trace_error(rpc, &self.parent_state, &memory, error);
         let limits = TraceLimits {
-            time: rpc,
-            memory: &memory,
+            time_limit: rpc,
+            memory_budget: &memory,
         };
 
-        let header = (&self.stored.block.header, self.stored.hash);
+        let header = (&self.block.block.header, self.block.hash);
         let tracer = GethDebugTracingOptions::new_tracer(GethDebugBuiltInTracerType::NoopTracer);
         let spec = rpc.chain().spec();
-        let state = self.view.state.as_ref();
-        let mut replay = Replay::new(spec, header, state, tracer, limits).map_err(to_rpc_error)?;
+        let state = self.parent_state.state.as_ref();
+        let mut replay =
+            BlockReplay::new(spec, header, state, tracer, limits).map_err(to_rpc_error)?;
 
         for tx in transactions {
             replay.skip(tx).map_err(to_rpc_error)?;
@@ -255,7 +256,12 @@ impl Before {
 }
 
 /// Returns the JSON-RPC error for a trace that failed.
-fn trace_error(rpc: &Rpc, view: &View, memory: &GrowingMemory, error: TraceError) -> RpcError {
+fn trace_error(
+    rpc: &RpcServerState,
+    view: &BlockStateView,
+    memory: &TraceMemoryBudget,
+    error: TraceError,
+) -> RpcError {
     match error {
         TraceError::TooLarge => memory.refusal(),
         TraceError::State(cause) => rpc.state_failed(view, cause),
@@ -265,16 +271,19 @@ fn trace_error(rpc: &Rpc, view: &View, memory: &GrowingMemory, error: TraceError
 }
 
 /// Returns the block of a transaction that is to be traced, and its index there.
-pub(crate) fn locate(rpc: &Rpc, hash: &B256) -> Result<(Arc<StoredBlock>, usize), RpcError> {
+pub(crate) fn locate(
+    rpc: &RpcServerState,
+    hash: &B256,
+) -> Result<(Arc<StoredBlock>, usize), RpcError> {
     let found = rpc.find_transaction(hash)?;
     let (height, index) = found.ok_or_else(|| rpc.not_found("transaction not found".into()))?;
     Ok((raw::block(rpc, BlockParam::Number(height))?, index))
 }
 
 /// Answers `debug_traceTransaction`.
-pub(crate) fn transaction(rpc: &RpcCall, hash: &B256, options: &Options) -> Answer {
+pub(crate) fn transaction(rpc: &RpcCall, hash: &B256, options: &TraceOptions) -> Answer {
     let (stored, index) = locate(rpc, hash)?;
-    let before = Before::of(rpc, &stored, options.extra.reexec.as_ref())?;
+    let before = BlockPreState::load(rpc, &stored, options.extra_options.reexec.as_ref())?;
     let mut answer = rpc.answer();
     before.trace(rpc, options, &options.deadline(rpc), index, |_, trace| {
         trace.write(&mut answer)?;
@@ -284,7 +293,7 @@ pub(crate) fn transaction(rpc: &RpcCall, hash: &B256, options: &Options) -> Answ
 }
 
 /// Answers `debug_traceBlockByNumber` and `debug_traceBlockByHash`.
-pub(crate) fn block(rpc: &RpcCall, block_id: BlockParam, options: &Options) -> Answer {
+pub(crate) fn block(rpc: &RpcCall, block_id: BlockParam, options: &TraceOptions) -> Answer {
     let stored = raw::block(rpc, block_id)?;
 
     // A genesis block above height 0 is empty. Answer without its state, which may be pruned.
@@ -293,7 +302,7 @@ pub(crate) fn block(rpc: &RpcCall, block_id: BlockParam, options: &Options) -> A
         return rpc.json::<[()]>(&[]);
     }
 
-    let before = Before::of(rpc, &stored, options.extra.reexec.as_ref())?;
+    let before = BlockPreState::load(rpc, &stored, options.extra_options.reexec.as_ref())?;
     let mut answer = rpc.answer();
     answer.push(b"[")?;
     before.trace(rpc, options, &options.deadline(rpc), 0, |index, trace| {
@@ -316,12 +325,12 @@ pub(crate) struct TracedCall {
     request: CallRequest,
     block: BlockParam,
     overrides: StateOverrides,
-    options: Options,
+    options: TraceOptions,
 }
 
 impl TracedCall {
     /// Creates a call without overrides.
-    pub(super) fn new(request: CallRequest, block: BlockParam, options: Options) -> Self {
+    pub(super) fn new(request: CallRequest, block: BlockParam, options: TraceOptions) -> Self {
         Self {
             request,
             block,
@@ -331,11 +340,15 @@ impl TracedCall {
     }
 
     /// Parses the parameters of `debug_traceCall`.
-    pub(crate) fn read(rpc: &Rpc, params: &Params<'_>) -> Result<Self, RpcError> {
+    pub(crate) fn read(rpc: &RpcServerState, params: &Params<'_>) -> Result<Self, RpcError> {
         params.at_most(3)?;
         let description: Description = params.object(0)?;
-        let mut options = Options::read(params, 2)?;
-        let overrides = options.extra.state_overrides.take().unwrap_or_default();
+        let mut options = TraceOptions::read(params, 2)?;
+        let overrides = options
+            .extra_options
+            .state_overrides
+            .take()
+            .unwrap_or_default();
         Ok(Self {
             request: description.into_request(rpc.chain().spec().chain_id())?,
             block: params.optional(1)?.unwrap_or_default(),
@@ -356,8 +369,8 @@ impl TracedCall {
     }
 
     /// Traces the call on the state after the block, or after some of its transactions.
-    pub(super) fn run(&self, rpc: &RpcCall) -> Result<Trace, RpcError> {
-        let extra = &self.options.extra;
+    pub(super) fn run(&self, rpc: &RpcCall) -> Result<TracerOutput, RpcError> {
+        let extra = &self.options.extra_options;
         let mut view = rpc.view(self.block)?;
         crate::eth::fees::honour_quoted_base_fee(rpc, &mut view, &self.request)?;
         let header = match &extra.block_overrides {
@@ -371,28 +384,31 @@ impl TracedCall {
 
         // With `txIndex`, the call sees only the changes of the transactions before that index.
         let stored = raw::block(rpc, self.block)?;
-        let before = Before::of(rpc, &stored, extra.reexec.as_ref())?;
+        let before = BlockPreState::load(rpc, &stored, extra.reexec.as_ref())?;
         let index = usize::try_from(index).unwrap_or(usize::MAX);
         let diff = before.diff_after(rpc, index)?;
-        let state = Overlay::new(before.view.state.as_ref(), &diff);
-        self.trace(rpc, &before.view, &header, &state)
+        let state = StateOverlay::new(before.parent_state.state.as_ref(), &diff);
+        self.trace(rpc, &before.parent_state, &header, &state)
     }
 
     fn trace(
         &self,
         rpc: &RpcCall,
-        view: &View,
+        view: &BlockStateView,
         header: &Header,
         state: &dyn FlatState,
-    ) -> Result<Trace, RpcError> {
+    ) -> Result<TracerOutput, RpcError> {
         let deadline = self.options.deadline(rpc);
         let memory = rpc.memory();
         let limits = TraceLimits {
-            time: &deadline,
-            memory: &memory,
+            time_limit: &deadline,
+            memory_budget: &memory,
         };
 
-        let mut diff = self.options.has_diff.then(parity::StateDiff::default);
+        let mut diff = self
+            .options
+            .includes_state_diff
+            .then(parity::StateDiff::default);
         let trace = trace_call(
             rpc.chain().spec(),
             header,
@@ -405,6 +421,6 @@ impl TracedCall {
             diff.as_mut(),
         )
         .map_err(|error| trace_error(rpc, view, &memory, error))?;
-        Ok(Trace::new(rpc, trace, diff, &memory))
+        Ok(TracerOutput::new(rpc, trace, diff, &memory))
     }
 }

@@ -12,14 +12,14 @@ use std::{
 
 use alloy_primitives::Address;
 use axolotl_jsonrpc::reasons::TOO_MANY_REFUSALS;
-use axolotl_ledger::{Role, Transaction, execution::MAX_RULE_GAS};
+use axolotl_ledger::{AccountRole, Transaction, execution::MAX_RULE_GAS};
 use axolotl_shares::ClientPath;
 use axolotl_txpool::SenderState;
 
 use super::send::invalid_transaction_error;
 use crate::{call::RpcCall, error::RpcError};
 
-/// The time after which unpaid gas is forgotten. It also bounds the memory of [`UnpaidGas`].
+/// The time after which unpaid gas is forgotten. It also bounds the memory of [`UnpaidRuleGas`].
 const WINDOW: Duration = Duration::from_secs(1);
 
 /// A sender's limit per window: three refusals by the slowest rule, or dozens by a typical rule.
@@ -37,7 +37,7 @@ const OVERHEAD_GAS: u64 = 10_000;
 
 /// A party to which unpaid gas is charged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Origin {
+enum UnpaidGasOrigin {
     Sender(Address),
     Client(ClientPath),
     /// All clients behind the first hop of this path.
@@ -46,20 +46,24 @@ enum Origin {
 
 /// The gas of the checks of refused transactions in the current window.
 #[derive(Debug, Default)]
-pub(crate) struct UnpaidGas {
+pub(crate) struct UnpaidRuleGas {
     window_ends_at: Option<Instant>,
-    gas_by_origin: HashMap<Origin, u64>,
+    gas_by_origin: HashMap<UnpaidGasOrigin, u64>,
 }
 
-impl UnpaidGas {
+impl UnpaidRuleGas {
     fn add(&mut self, now: Instant, sender: Address, client: ClientPath, gas: u64) {
         if !self.is_window_open(now) {
             self.window_ends_at = Some(now + WINDOW);
             self.gas_by_origin.clear();
         }
 
-        let address = Origin::ConnectionAddress(client.prefix(1));
-        for origin in [Origin::Sender(sender), Origin::Client(client), address] {
+        let address = UnpaidGasOrigin::ConnectionAddress(client.prefix(1));
+        for origin in [
+            UnpaidGasOrigin::Sender(sender),
+            UnpaidGasOrigin::Client(client),
+            address,
+        ] {
             *self.gas_by_origin.entry(origin).or_default() += gas + OVERHEAD_GAS;
         }
     }
@@ -77,14 +81,15 @@ impl UnpaidGas {
                 .get(&origin)
                 .is_some_and(|gas| *gas >= limit)
         };
-        let is_client_over_limit = has_reached(Origin::Client(client), MAX_UNPAID_GAS_PER_CLIENT)
-            || has_reached(
-                Origin::ConnectionAddress(client.prefix(1)),
-                MAX_UNPAID_GAS_PER_CONNECTION_ADDRESS,
-            );
+        let is_client_over_limit =
+            has_reached(UnpaidGasOrigin::Client(client), MAX_UNPAID_GAS_PER_CLIENT)
+                || has_reached(
+                    UnpaidGasOrigin::ConnectionAddress(client.prefix(1)),
+                    MAX_UNPAID_GAS_PER_CONNECTION_ADDRESS,
+                );
 
         self.is_window_open(now)
-            && (has_reached(Origin::Sender(sender), MAX_UNPAID_GAS_PER_SENDER)
+            && (has_reached(UnpaidGasOrigin::Sender(sender), MAX_UNPAID_GAS_PER_SENDER)
                 || (is_new_sender && is_client_over_limit))
     }
 
@@ -109,7 +114,7 @@ pub(super) fn check(
     }
 
     let is_new_sender = sender.nonce == 0 && sender.balance.is_zero();
-    let is_exempt = sender.role == Role::Administrator;
+    let is_exempt = sender.role == AccountRole::Administrator;
     let unpaid = rpc.unpaid_rule_gas.lock();
     if !is_exempt
         && unpaid.is_over_limit(

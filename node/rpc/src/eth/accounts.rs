@@ -14,7 +14,7 @@ use crate::{
     error::{ErrorKind, RpcError},
     forward,
     params::{AddressParam, BlockParam, HashParam, Params, Slot},
-    state::{account_in, no_state},
+    state::{account_in, state_unavailable_error},
 };
 
 /// The most slots in one request for proofs or values (geth's bound).
@@ -80,12 +80,12 @@ pub(crate) fn storage(rpc: &RpcCall, params: &Params<'_>) -> Answer {
 }
 
 /// An `eth_getStorageValues` request: storage slots of several accounts.
-pub(crate) struct Slots {
+pub(crate) struct StorageValuesRequest {
     slots_by_account: BTreeMap<Address, Vec<HashParam>>,
     block: BlockParam,
 }
 
-impl Slots {
+impl StorageValuesRequest {
     /// Parses the parameters.
     pub(crate) fn read(params: &Params<'_>) -> Result<Self, RpcError> {
         params.at_most(2)?;
@@ -132,7 +132,7 @@ impl Slots {
 /// EIP-1186: an account, some of its slots, and the nodes of the tries that prove them.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Proof {
+struct AccountProofResponse {
     address: Address,
     account_proof: Vec<Bytes>,
     balance: U256,
@@ -153,7 +153,7 @@ struct SlotProof {
 pub(crate) struct ProofRequest {
     address: Address,
     /// Each slot's key, and the length in bytes with which the client wrote it.
-    slots: Vec<(B256, usize)>,
+    slot_keys_and_lengths: Vec<(B256, usize)>,
     block: BlockParam,
 }
 
@@ -165,7 +165,7 @@ impl ProofRequest {
         let slots = params.list::<Slot, MAX_SLOTS>(1)?;
         Ok(Self {
             address,
-            slots: slots.iter().map(Slot::read).collect::<Result<_, _>>()?,
+            slot_keys_and_lengths: slots.iter().map(Slot::read).collect::<Result<_, _>>()?,
             block: params.optional(2)?.unwrap_or_default(),
         })
     }
@@ -173,15 +173,19 @@ impl ProofRequest {
     /// Returns the account, the slots and their proofs.
     pub(crate) fn answer(&self, rpc: &RpcCall) -> Answer {
         let height = rpc.view(self.block)?.height;
-        let slots: Vec<U256> = self.slots.iter().map(|(slot, _)| (*slot).into()).collect();
+        let slots: Vec<U256> = self
+            .slot_keys_and_lengths
+            .iter()
+            .map(|(slot, _)| (*slot).into())
+            .collect();
         let AccountProof {
             account,
             proof,
             slots: proven_slots,
         } = AccountProof::new(rpc.chain(), Height(height), &self.address, &slots)
-            .map_err(no_state)?;
+            .map_err(state_unavailable_error)?;
 
-        let requested_and_proven = self.slots.iter().zip(proven_slots);
+        let requested_and_proven = self.slot_keys_and_lengths.iter().zip(proven_slots);
         let storage_proof = requested_and_proven.map(|((slot, length), proven)| SlotProof {
             // As in geth, a key of 32 bytes is echoed in full, and a shorter key as a quantity.
             key: match length {
@@ -192,7 +196,7 @@ impl ProofRequest {
             proof: proven.proof,
         });
 
-        rpc.json(&Proof {
+        rpc.json(&AccountProofResponse {
             address: self.address,
             account_proof: proof,
             balance: account.balance,

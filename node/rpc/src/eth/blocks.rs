@@ -16,7 +16,7 @@ use crate::{
     error::RpcError,
     forward,
     params::{BlockParam, HashParam, NumberOrTag, Params, Quantity},
-    state::unreadable,
+    state::block_read_error,
 };
 
 /// The most logs of a receipt that is built inline, without a blocking thread. Building it takes
@@ -53,8 +53,8 @@ pub(crate) fn header(rpc: &RpcCall, block: BlockParam) -> Answer {
 pub(crate) fn receipts(rpc: &RpcCall, block: BlockParam) -> Answer {
     match rpc.block(block)? {
         Some(stored) => {
-            need_receipts(&stored)?;
-            rpc.json(&convert::Receipts(&stored))
+            check_receipts_held(&stored)?;
+            rpc.json(&convert::BlockReceiptsJson(&stored))
         }
         None => rpc.json(&Value::Null),
     }
@@ -101,7 +101,7 @@ pub(crate) fn mined_at(
 }
 
 fn mined_in(block: &BlockReader, index: usize) -> Result<Option<Transaction>, RpcError> {
-    let tx = block.transaction(index).map_err(unreadable)?;
+    let tx = block.transaction(index).map_err(block_read_error)?;
     Ok(tx.map(|tx| convert::mined_in(block.header(), block.hash(), index, &tx)))
 }
 
@@ -111,7 +111,7 @@ fn raw_at(rpc: &RpcCall, height: u64, index: usize) -> Result<Option<Bytes>, Rpc
 }
 
 fn raw_in(block: &BlockReader, index: usize) -> Result<Option<Bytes>, RpcError> {
-    let tx = block.transaction(index).map_err(unreadable)?;
+    let tx = block.transaction(index).map_err(block_read_error)?;
     Ok(tx.map(|tx| tx.raw().clone()))
 }
 
@@ -210,8 +210,8 @@ pub(super) fn receipt_of(rpc: &RpcCall, block: &BlockReader, index: usize) -> An
         return Err(receipts_lost(block.header().number));
     }
 
-    let tx = block.transaction(index).map_err(unreadable)?;
-    let receipt = block.receipt(index).map_err(unreadable)?;
+    let tx = block.transaction(index).map_err(block_read_error)?;
+    let receipt = block.receipt(index).map_err(block_read_error)?;
     let Some((tx, (receipt, first_log))) = tx.zip(receipt) else {
         return rpc.json(&Value::Null);
     };
@@ -221,7 +221,7 @@ pub(super) fn receipt_of(rpc: &RpcCall, block: &BlockReader, index: usize) -> An
 }
 
 /// Returns an error if a block's receipts are missing, since an answer without them would be wrong.
-pub(crate) fn need_receipts(stored: &StoredBlock) -> Result<(), RpcError> {
+pub(crate) fn check_receipts_held(stored: &StoredBlock) -> Result<(), RpcError> {
     if stored.receipts_lost {
         return Err(receipts_lost(stored.block.header.number));
     }

@@ -13,37 +13,37 @@ use axolotl_chain::CpuBudget;
 use axolotl_ledger::{
     CallError, CallOutcome, CallRequest, MAX_TRANSACTION_TIME, StateOverride, StateOverrides,
     TimeLimit, call, create_access_list, estimate_gas, execution::MAX_LOADED_CODE_BYTES,
-    next_base_fee, unsigned,
+    next_base_fee, unsigned_transaction,
 };
 use serde::Serialize;
 use serde_json::json;
 
 use crate::{
-    Answer, Rpc,
+    Answer, RpcServerState,
     call::RpcCall,
     error::RpcError,
     eth::{
-        fees::{covers_base_fee, honour_quoted_base_fee, next_fee, suggested_tip},
+        fees::{covers_base_fee, honour_quoted_base_fee, next_block_base_fee, suggested_tip},
         request::{BlockOverrides, Description, overrides_at},
     },
     forward,
     params::{BlockParam, Params},
-    state::{View, account_in},
+    state::{BlockStateView, account_in},
 };
 
 /// A parsed call that has not been executed.
-pub(crate) struct Call {
+pub(crate) struct ParsedEthCall {
     request: CallRequest,
     state_overrides: StateOverrides,
     block_overrides: BlockOverrides,
     block: BlockParam,
 }
 
-impl Call {
+impl ParsedEthCall {
     /// Parses the call and the optional parameters after it: the block, state overrides and block
     /// overrides. The method accepts at most `max_params` parameters in all.
     pub(crate) fn read(
-        rpc: &Rpc,
+        rpc: &RpcServerState,
         params: &Params<'_>,
         max_params: usize,
     ) -> Result<Self, RpcError> {
@@ -58,7 +58,7 @@ impl Call {
     }
 
     /// Returns the header and the state that the call runs on.
-    fn view(&self, rpc: &RpcCall) -> Result<View, RpcError> {
+    fn view(&self, rpc: &RpcCall) -> Result<BlockStateView, RpcError> {
         let mut view = rpc.view(self.block)?;
         honour_quoted_base_fee(rpc, &mut view, &self.request)?;
         view.header = self.block_overrides.apply(&view.header)?;
@@ -138,7 +138,7 @@ impl Call {
             &request,
             &overrides,
             gas,
-            &EstimateLimit::new(rpc),
+            &GasEstimateTimeLimit::new(rpc),
         ) {
             Ok(CallOutcome::Success { .. }) | Err(CallError::Interrupted) => Ok(gas),
             _ => Ok(gas.max(self.estimate_in_view(rpc, &view, &overrides)?)),
@@ -149,10 +149,10 @@ impl Call {
     fn estimate_in_view(
         &self,
         rpc: &RpcCall,
-        view: &View,
+        view: &BlockStateView,
         overrides: &StateOverrides,
     ) -> Result<u64, RpcError> {
-        let limit = EstimateLimit::new(rpc);
+        let limit = GasEstimateTimeLimit::new(rpc);
         let estimate = estimate_gas(
             rpc.chain().spec(),
             &view.header,
@@ -247,7 +247,7 @@ impl Call {
                 Some(tip) => tip,
                 None => suggested_tip(rpc)?,
             };
-            let base_fee = u128::from(next_fee(rpc, &head));
+            let base_fee = u128::from(next_block_base_fee(rpc, &head));
             let fee = self
                 .request
                 .max_fee_per_gas
@@ -272,19 +272,19 @@ impl Call {
             self.request.gas = Some(self.estimated_gas(rpc)?);
         }
 
-        let tx = unsigned(rpc.chain().spec().chain_id(), &self.request);
+        let tx = unsigned_transaction(rpc.chain().spec().chain_id(), &self.request);
         rpc.json(&json!({ "raw": hex::encode_prefixed(tx.encoded_2718()), "tx": tx }))
     }
 }
 
 /// The time limit of a gas estimate. It allows no more CPU time than validators give a transaction,
 /// so that the estimate fails for a transaction that they would drop.
-struct EstimateLimit<'a> {
+struct GasEstimateTimeLimit<'a> {
     rpc: &'a RpcCall,
     cpu_budget: CpuBudget,
 }
 
-impl<'a> EstimateLimit<'a> {
+impl<'a> GasEstimateTimeLimit<'a> {
     fn new(rpc: &'a RpcCall) -> Self {
         let cpu_budget = CpuBudget::new(MAX_TRANSACTION_TIME);
         Self { rpc, cpu_budget }
@@ -299,11 +299,11 @@ impl<'a> EstimateLimit<'a> {
     /// for sending the best result so far.
     fn until_deadline(&self) -> Duration {
         let reserve = self.rpc.limits().call_timeout / 10;
-        self.rpc.call_deadline.left().saturating_sub(reserve)
+        self.rpc.call_deadline.remaining().saturating_sub(reserve)
     }
 }
 
-impl TimeLimit for EstimateLimit<'_> {
+impl TimeLimit for GasEstimateTimeLimit<'_> {
     fn left(&self) -> Option<Duration> {
         Some(self.cpu_budget.remaining().min(self.until_deadline()))
     }
@@ -338,7 +338,11 @@ fn advance_to_next_block(header: &mut Header, overrides: &mut StateOverrides) {
 }
 
 /// Returns the JSON-RPC error for a call that could not be executed to its end.
-pub(crate) fn call_error(rpc: &Rpc, view: &View, error: CallError) -> RpcError {
+pub(crate) fn call_error(
+    rpc: &RpcServerState,
+    view: &BlockStateView,
+    error: CallError,
+) -> RpcError {
     match error {
         CallError::State(cause) => rpc.state_failed(view, cause),
         // geth's message.
@@ -351,7 +355,7 @@ pub(crate) fn call_error(rpc: &Rpc, view: &View, error: CallError) -> RpcError {
 }
 
 /// Refuses output that is larger than a call may return.
-fn check_output_size(rpc: &Rpc, output: &Bytes) -> Result<(), RpcError> {
+fn check_output_size(rpc: &RpcServerState, output: &Bytes) -> Result<(), RpcError> {
     let max_bytes = rpc.limits().max_call_output_bytes;
     if output.len() > max_bytes {
         return Err(RpcError::limit(format!(
@@ -363,7 +367,7 @@ fn check_output_size(rpc: &Rpc, output: &Bytes) -> Result<(), RpcError> {
 }
 
 /// Returns the JSON-RPC error for a call that reverted or halted.
-fn outcome_error(rpc: &Rpc, outcome: CallOutcome) -> RpcError {
+fn outcome_error(rpc: &RpcServerState, outcome: CallOutcome) -> RpcError {
     match outcome {
         CallOutcome::Revert { output, .. } => match check_output_size(rpc, &output) {
             Ok(()) => RpcError::reverted(output),

@@ -8,21 +8,21 @@ use alloy_eips::{
 };
 use alloy_primitives::{B256, Bytes, U64};
 use axolotl_common::{Height, ParamsSchedule};
-use axolotl_ledger::{Rules, precompiles};
+use axolotl_ledger::{EthereumFork, precompiles};
 use serde::{Deserialize, Serialize};
 
-use crate::{Answer, Rpc, call::RpcCall, error::RpcError};
+use crate::{Answer, RpcServerState, call::RpcCall, error::RpcError};
 
 /// Returns the EIP-7910 description of the fork that has the given rules.
-fn fork_config(rpc: &Rpc, rules: Rules) -> EthForkConfig {
+fn fork_config(rpc: &RpcServerState, rules: EthereumFork) -> EthForkConfig {
     let spec = rpc.chain().spec();
     let genesis_time = spec.genesis_block.header.timestamp;
 
     // A fork that is active from the genesis on is not part of the fork ID (EIP-6122).
     let activation_time = spec
         .osaka_time
-        .filter(|time| rules == Rules::Osaka && *time > genesis_time);
-    let mut fork_hash = ForkHash::from(spec.genesis_hash_block());
+        .filter(|time| rules == EthereumFork::Osaka && *time > genesis_time);
+    let mut fork_hash = ForkHash::from(spec.genesis_block_hash());
     if let Some(time) = activation_time {
         fork_hash += time;
     }
@@ -45,7 +45,7 @@ fn fork_config(rpc: &Rpc, rules: Rules) -> EthForkConfig {
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Config {
+struct EthConfigResponse {
     #[serde(flatten)]
     forks: EthConfig,
     /// Absent until an epoch record has changed the genesis parameters, or scheduled a change.
@@ -57,15 +57,16 @@ struct Config {
 pub(crate) fn config(rpc: &RpcCall) -> Answer {
     let forks = rpc.chain().forks().unwrap_or_default();
     // The fallback is safe: a node stops before it reaches a fork that it does not know.
-    let current_rules = Rules::of_fork(forks.in_force).unwrap_or(Rules::Osaka);
-    let is_osaka_upcoming = current_rules < Rules::Osaka && rpc.chain().spec().osaka_time.is_some();
-    let next = is_osaka_upcoming.then(|| fork_config(rpc, Rules::Osaka));
+    let current_rules = EthereumFork::of_fork(forks.in_force).unwrap_or(EthereumFork::Osaka);
+    let is_osaka_upcoming =
+        current_rules < EthereumFork::Osaka && rpc.chain().spec().osaka_time.is_some();
+    let next = is_osaka_upcoming.then(|| fork_config(rpc, EthereumFork::Osaka));
 
     let params = rpc.chain().params().map_err(RpcError::internal)?;
     let params = params.as_of(rpc.chain().head().height().next());
     let genesis_params = ParamsSchedule::from(rpc.chain().spec().genesis_params());
 
-    rpc.json(&Config {
+    rpc.json(&EthConfigResponse {
         forks: EthConfig {
             current: fork_config(rpc, current_rules),
             last: next.clone(),

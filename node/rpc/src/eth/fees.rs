@@ -6,11 +6,11 @@ use axolotl_chain::{Head, StoredBlock};
 use axolotl_ledger::{CallRequest, next_base_fee};
 
 use crate::{
-    Answer, Rpc,
+    Answer, RpcServerState,
     call::RpcCall,
     error::RpcError,
-    params::{BlockParam, BoundedVec, Count, NumberOrTag, Params},
-    state::{View, unknown_block},
+    params::{BlockParam, BoundedVec, FeeHistoryBlockCount, NumberOrTag, Params},
+    state::{BlockStateView, unknown_block},
 };
 
 /// The most blocks in one answer of `eth_feeHistory` (execution-apis).
@@ -31,21 +31,21 @@ const BLOB_BASE_FEE: u128 = 1;
 
 /// The tip that recent blocks suggest, cached until the head changes.
 #[derive(Debug, Default)]
-pub(crate) struct TipCache {
+pub(crate) struct SuggestedTipCache {
     head_hash: B256,
     tip: Option<u128>,
 }
 
 /// Returns the base fee of the block after `head`, in wei per gas.
-pub(crate) fn next_fee(rpc: &Rpc, head: &Head) -> u64 {
+pub(crate) fn next_block_base_fee(rpc: &RpcServerState, head: &Head) -> u64 {
     next_base_fee(&head.header, &rpc.chain().params_above(head))
 }
 
 /// Returns the base fee of the block after the one at `height`, which is at or below the head.
-fn base_fee_after(rpc: &Rpc, height: u64) -> Result<u64, RpcError> {
+fn base_fee_after(rpc: &RpcServerState, height: u64) -> Result<u64, RpcError> {
     let head = rpc.chain().head();
     if height >= head.header.number {
-        return Ok(next_fee(rpc, &head));
+        return Ok(next_block_base_fee(rpc, &head));
     }
     let next_block = rpc.final_block(height + 1)?;
     Ok(next_block.block.header.base_fee_per_gas.unwrap_or_default())
@@ -57,8 +57,8 @@ fn base_fee_after(rpc: &Rpc, height: u64) -> Result<u64, RpcError> {
 /// The node quotes prices for the next block. While the base fee falls, a quoted price is below the
 /// base fee of the current block, and a call with that price would otherwise fail.
 pub(crate) fn honour_quoted_base_fee(
-    rpc: &Rpc,
-    view: &mut View,
+    rpc: &RpcServerState,
+    view: &mut BlockStateView,
     request: &CallRequest,
 ) -> Result<(), RpcError> {
     let current_base_fee = view.header.base_fee_per_gas.unwrap_or_default();
@@ -83,7 +83,7 @@ pub(crate) fn covers_base_fee(request: &CallRequest, base_fee: u64) -> bool {
 /// Answers `eth_gasPrice`: what a transaction without fee fields should offer.
 pub(crate) fn gas_price(rpc: &RpcCall) -> Answer {
     let head = rpc.chain().head();
-    let price = u128::from(next_fee(rpc, &head)) + suggested_tip(rpc)?;
+    let price = u128::from(next_block_base_fee(rpc, &head)) + suggested_tip(rpc)?;
     rpc.json(&U256::from(price))
 }
 
@@ -94,7 +94,7 @@ pub(crate) fn priority_fee(rpc: &RpcCall) -> Answer {
 
 /// Answers `eth_baseFee` with the base fee of the next block.
 pub(crate) fn base_fee(rpc: &RpcCall) -> Answer {
-    rpc.json(&U256::from(next_fee(rpc, &rpc.chain().head())))
+    rpc.json(&U256::from(next_block_base_fee(rpc, &rpc.chain().head())))
 }
 
 /// Answers `eth_blobBaseFee`.
@@ -103,7 +103,7 @@ pub(crate) fn blob_base_fee(rpc: &RpcCall) -> Answer {
 }
 
 /// Returns a tip that gets a transaction into the next blocks.
-pub(crate) fn suggested_tip(rpc: &Rpc) -> Result<u128, RpcError> {
+pub(crate) fn suggested_tip(rpc: &RpcServerState) -> Result<u128, RpcError> {
     let is_gas_free = rpc.chain().next_params().base_fee_floor == 0;
     if is_gas_free {
         return Ok(0);
@@ -113,7 +113,7 @@ pub(crate) fn suggested_tip(rpc: &Rpc) -> Result<u128, RpcError> {
     let tip_to_outbid_pool = rpc
         .context
         .txpool
-        .tip_to_beat(next_fee(rpc, &head))
+        .tip_to_beat(next_block_base_fee(rpc, &head))
         .map_or(0, |tip| tip.saturating_add(1));
     Ok(usual_tip(rpc, &head)?
         .max(tip_to_outbid_pool)
@@ -121,9 +121,9 @@ pub(crate) fn suggested_tip(rpc: &Rpc) -> Result<u128, RpcError> {
 }
 
 /// Returns the tip that recent blocks suggest.
-fn usual_tip(rpc: &Rpc, head: &Head) -> Result<u128, RpcError> {
+fn usual_tip(rpc: &RpcServerState, head: &Head) -> Result<u128, RpcError> {
     let cached = {
-        let cache = rpc.tips.lock();
+        let cache = rpc.tip_cache.lock();
         cache.tip.filter(|_| cache.head_hash == head.hash)
     };
     if let Some(tip) = cached {
@@ -152,8 +152,8 @@ fn usual_tip(rpc: &Rpc, head: &Head) -> Result<u128, RpcError> {
         tips[(tips.len() - 1) * SAMPLE_PERCENTILE / 100].max(MIN_SUGGESTED_TIP)
     };
 
-    let mut cache = rpc.tips.lock();
-    *cache = TipCache {
+    let mut cache = rpc.tip_cache.lock();
+    *cache = SuggestedTipCache {
         head_hash: head.hash,
         tip: Some(tip),
     };
@@ -162,7 +162,7 @@ fn usual_tip(rpc: &Rpc, head: &Head) -> Result<u128, RpcError> {
 
 /// Returns the height from which on the node holds every block. After a restore or a state sync,
 /// that height is close to the head.
-fn oldest_contiguous_height(rpc: &Rpc) -> u64 {
+fn oldest_contiguous_height(rpc: &RpcServerState) -> u64 {
     let oldest = rpc.chain().oldest_block();
     if rpc.chain().origin().is_history_complete(oldest) {
         rpc.origin_height()
@@ -184,17 +184,17 @@ fn rewards(stored: &StoredBlock) -> Vec<(u128, u64)> {
 }
 
 /// A request for the history of fees.
-pub(crate) struct History {
+pub(crate) struct FeeHistoryRequest {
     block_count: u64,
     newest_block: BlockParam,
-    percentiles: Option<Vec<f64>>,
+    reward_percentiles: Option<Vec<f64>>,
 }
 
-impl History {
+impl FeeHistoryRequest {
     /// Parses the parameters of `eth_feeHistory`.
     pub(crate) fn read(params: &Params<'_>) -> Result<Self, RpcError> {
         params.at_most(3)?;
-        let Count(count) = params.required(0)?;
+        let FeeHistoryBlockCount(count) = params.required(0)?;
         let NumberOrTag(newest) = params.required(1)?;
         let percentiles: Option<BoundedVec<f64, MAX_PERCENTILES>> = params.optional(2)?;
         let percentiles = percentiles
@@ -207,7 +207,7 @@ impl History {
         Ok(Self {
             block_count: count.min(MAX_HISTORY_BLOCKS),
             newest_block: newest,
-            percentiles,
+            reward_percentiles: percentiles,
         })
     }
 
@@ -247,7 +247,7 @@ impl History {
             history.gas_used_ratio.push(ratio);
             history.base_fee_per_blob_gas.push(BLOB_BASE_FEE);
             history.blob_gas_used_ratio.push(0.0);
-            if let Some(percentiles) = &self.percentiles {
+            if let Some(percentiles) = &self.reward_percentiles {
                 reward.push(at_percentiles(rewards(&stored), percentiles));
             }
         }
@@ -256,7 +256,7 @@ impl History {
             .base_fee_per_gas
             .push(base_fee_after(rpc, newest)?.into());
         history.base_fee_per_blob_gas.push(BLOB_BASE_FEE);
-        history.reward = self.percentiles.as_ref().map(|_| reward);
+        history.reward = self.reward_percentiles.as_ref().map(|_| reward);
         rpc.json(&history)
     }
 }

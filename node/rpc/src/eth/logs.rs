@@ -6,9 +6,9 @@
 
 use std::{ops::ControlFlow, time::Duration};
 
-use axolotl_chain::LogTerm;
+use axolotl_chain::LogSearchTerm;
 use axolotl_common::Height;
-use axolotl_jsonrpc::log_query::{Blocks, LogQuery, NARROW, too_many_bytes, too_many_logs};
+use axolotl_jsonrpc::log_query::{LogQuery, LogQueryBlocks, NARROW, too_many_bytes, too_many_logs};
 
 use crate::{
     Answer,
@@ -16,9 +16,9 @@ use crate::{
     call::RpcCall,
     convert,
     error::{ErrorKind, RpcError},
-    eth::blocks::{need_receipts, receipts_lost},
+    eth::blocks::{check_receipts_held, receipts_lost},
     params::BlockParam,
-    state::unreadable,
+    state::block_read_error,
 };
 
 /// Part of a call's time that is reserved for writing the last block's logs, so that a filter's
@@ -34,13 +34,13 @@ const PAGES_PER_RESPONSE: usize = 4;
 pub(crate) fn answer(rpc: &RpcCall, query: &LogQuery) -> Answer {
     let head = rpc.head_height();
     let (from, to) = match query.blocks() {
-        Blocks::One(hash) => {
+        LogQueryBlocks::One(hash) => {
             let height = rpc
                 .height(BlockParam::Hash(hash))?
                 .ok_or_else(|| rpc.not_found("unknown block".into()))?;
             (height, height)
         }
-        Blocks::Range(from, to) => {
+        LogQueryBlocks::Range(from, to) => {
             let height_of = |block| match block {
                 BlockParam::Number(number) => number,
                 _ => head,
@@ -49,7 +49,10 @@ pub(crate) fn answer(rpc: &RpcCall, query: &LogQuery) -> Answer {
             let to = height_of(to);
 
             let invalid = |text: &str| Err(RpcError::invalid_params(text.into()));
-            let ends_at_number = matches!(query.blocks(), Blocks::Range(_, BlockParam::Number(_)));
+            let ends_at_number = matches!(
+                query.blocks(),
+                LogQueryBlocks::Range(_, BlockParam::Number(_))
+            );
             if from > to && ends_at_number {
                 return invalid("invalid block range params");
             }
@@ -70,7 +73,7 @@ pub(crate) fn answer(rpc: &RpcCall, query: &LogQuery) -> Answer {
     }
     check_blocks_held(rpc, from, to)?;
 
-    let mut search = Search::new(rpc, query, from)?;
+    let mut search = LogSearch::new(rpc, query, from)?;
     // Backfill writes a block before its index entries, so a single block below the oldest height
     // is read directly, without the index.
     let is_single_block = from.max(rpc.origin_height() + 1) >= to;
@@ -96,7 +99,7 @@ pub(crate) fn page(
     to: u64,
 ) -> Result<(AnswerBuffer, u64), RpcError> {
     rpc.check_origin(from)?;
-    let mut search = Search::new(rpc, query, from)?;
+    let mut search = LogSearch::new(rpc, query, from)?;
     let exceeded_limit = search.run(to, rpc.limits().max_response_bytes / PAGES_PER_RESPONSE)?;
 
     // A limit is an error only if the search made no progress. Otherwise the next poll continues.
@@ -109,7 +112,7 @@ pub(crate) fn page(
 
 /// The limit that ended a search.
 #[derive(Clone, Copy)]
-enum SearchLimit {
+enum LogSearchLimit {
     /// The time of a call.
     Time,
     /// The number of logs.
@@ -121,7 +124,7 @@ enum SearchLimit {
 }
 
 /// A search in progress.
-struct Search<'a> {
+struct LogSearch<'a> {
     rpc: &'a RpcCall,
     query: &'a LogQuery,
     first_height: u64,
@@ -134,7 +137,7 @@ struct Search<'a> {
     log_count: usize,
 }
 
-impl<'a> Search<'a> {
+impl<'a> LogSearch<'a> {
     fn new(rpc: &'a RpcCall, query: &'a LogQuery, from: u64) -> Result<Self, RpcError> {
         let mut json = rpc.answer();
         json.push(b"[")?;
@@ -150,13 +153,13 @@ impl<'a> Search<'a> {
 
     /// Searches up to and including block `to`, or until the result exceeds `enough_bytes`.
     /// Returns the limit that ended the search, if any.
-    fn run(&mut self, to: u64, enough_bytes: usize) -> Result<Option<SearchLimit>, RpcError> {
+    fn run(&mut self, to: u64, enough_bytes: usize) -> Result<Option<LogSearchLimit>, RpcError> {
         let rpc = self.rpc;
         let terms = index_terms(self.query);
 
         while self.next_height <= to {
-            if rpc.call_deadline.is_over() {
-                return Ok(Some(SearchLimit::Time));
+            if rpc.call_deadline.is_expired() {
+                return Ok(Some(LogSearchLimit::Time));
             }
 
             let end = to.min(self.next_height.saturating_add(BLOCKS_PER_INDEX_LOOKUP - 1));
@@ -169,8 +172,8 @@ impl<'a> Search<'a> {
                 if self.json.len() > enough_bytes {
                     return Ok(None);
                 }
-                if rpc.call_deadline.left() <= RESERVED_WRITE_TIME {
-                    return Ok(Some(SearchLimit::Time));
+                if rpc.call_deadline.remaining() <= RESERVED_WRITE_TIME {
+                    return Ok(Some(LogSearchLimit::Time));
                 }
                 if let Some(limit) = self.append_block(height)? {
                     return Ok(Some(limit));
@@ -182,7 +185,7 @@ impl<'a> Search<'a> {
     }
 
     /// Appends all matching logs of a block, or none if they exceed a limit.
-    fn append_block(&mut self, height: u64) -> Result<Option<SearchLimit>, RpcError> {
+    fn append_block(&mut self, height: u64) -> Result<Option<LogSearchLimit>, RpcError> {
         let Some(block) = self.rpc.reader_at(height)? else {
             return Ok(None);
         };
@@ -197,7 +200,7 @@ impl<'a> Search<'a> {
             |position, log| {
                 // The first block is exempt, since no smaller range exists.
                 if height > self.first_height && self.log_count >= self.rpc.limits().max_logs {
-                    return ControlFlow::Break(Ok(SearchLimit::LogCount));
+                    return ControlFlow::Break(Ok(LogSearchLimit::LogCount));
                 }
 
                 self.log_count += 1;
@@ -206,14 +209,14 @@ impl<'a> Search<'a> {
                     return ControlFlow::Continue(());
                 };
                 ControlFlow::Break(match error.kind {
-                    ErrorKind::Timeout => Ok(SearchLimit::Time),
-                    ErrorKind::ResponseTooLarge => Ok(SearchLimit::ResponseSize),
-                    ErrorKind::Limit => Ok(SearchLimit::MemoryBudget),
+                    ErrorKind::Timeout => Ok(LogSearchLimit::Time),
+                    ErrorKind::ResponseTooLarge => Ok(LogSearchLimit::ResponseSize),
+                    ErrorKind::Limit => Ok(LogSearchLimit::MemoryBudget),
                     _ => Err(error),
                 })
             },
         );
-        let exceeded = exceeded.map_err(unreadable)?.transpose()?;
+        let exceeded = exceeded.map_err(block_read_error)?.transpose()?;
 
         if exceeded.is_some() {
             self.json.truncate(bytes_before);
@@ -234,20 +237,20 @@ impl<'a> Search<'a> {
 
     /// Returns the error that names a limit. Earlier releases of graph-node narrow their range only
     /// on error code -32005.
-    fn refusal(&self, limit: SearchLimit) -> RpcError {
+    fn refusal(&self, limit: LogSearchLimit) -> RpcError {
         let limits = self.rpc.limits();
         let mib = limits.max_response_bytes >> 20;
         let busy = "limit exceeded: the node is sending too many large answers";
         // Only the opening `[` precedes the first call of a batch.
-        let is_first_call = self.rpc.batch_bytes <= 1;
+        let is_first_call = self.rpc.batch_bytes_used <= 1;
         let is_at_first_block = self.next_height == self.first_height;
 
         match limit {
-            SearchLimit::Time => RpcError::timeout(format!(
+            LogSearchLimit::Time => RpcError::timeout(format!(
                 "query timeout exceeded: {NARROW} (RPC_TIMEOUT); ask for fewer blocks"
             )),
-            SearchLimit::LogCount => too_many_logs(limits.max_logs),
-            SearchLimit::ResponseSize if is_at_first_block && is_first_call => RpcError::new(
+            LogSearchLimit::LogCount => too_many_logs(limits.max_logs),
+            LogSearchLimit::ResponseSize if is_at_first_block && is_first_call => RpcError::new(
                 ErrorKind::ResponseTooLarge,
                 format!(
                     "response too large: the logs of block {} do not fit the {mib} MiB limit (RPC_MAX_ANSWER_MIB); \
@@ -255,13 +258,13 @@ impl<'a> Search<'a> {
                     self.next_height
                 ),
             ),
-            SearchLimit::ResponseSize => too_many_bytes(limits.max_response_bytes),
-            SearchLimit::MemoryBudget if is_at_first_block => {
+            LogSearchLimit::ResponseSize => too_many_bytes(limits.max_response_bytes),
+            LogSearchLimit::MemoryBudget if is_at_first_block => {
                 RpcError::limit(format!("{busy}; try again"))
             }
             // Concurrent searches of wide ranges exhaust the budget before any of them fills a
             // response.
-            SearchLimit::MemoryBudget => {
+            LogSearchLimit::MemoryBudget => {
                 RpcError::limit(format!("{busy}; {NARROW} for now; try again"))
             }
         }
@@ -270,12 +273,16 @@ impl<'a> Search<'a> {
 
 /// Returns the terms to look up in the log index: a group for the addresses, and a group for the
 /// topics at each position. Empty groups are left out.
-fn index_terms(query: &LogQuery) -> Vec<Vec<LogTerm>> {
-    let addresses = query.addresses().iter().map(LogTerm::address).collect();
+fn index_terms(query: &LogQuery) -> Vec<Vec<LogSearchTerm>> {
+    let addresses = query
+        .addresses()
+        .iter()
+        .map(LogSearchTerm::address)
+        .collect();
     let topic_groups = (0..).zip(query.topics()).map(|(position, topics)| {
         topics
             .iter()
-            .map(|topic| LogTerm::topic(position, topic))
+            .map(|topic| LogSearchTerm::topic(position, topic))
             .collect()
     });
 
@@ -305,7 +312,7 @@ fn check_blocks_held(rpc: &RpcCall, from: u64, to: u64) -> Result<(), RpcError> 
 
     // A node that joined by state sync gets the receipts of such blocks later.
     match rpc.block_at(from)? {
-        Some(stored) => need_receipts(&stored),
+        Some(stored) => check_receipts_held(&stored),
         None => Ok(()),
     }
 }

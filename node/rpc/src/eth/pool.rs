@@ -9,7 +9,7 @@ use axolotl_ledger::Tx;
 use axolotl_txpool::{SenderContent, WaitReason};
 use serde::{Serialize, Serializer};
 
-use super::fees::next_fee;
+use super::fees::next_block_base_fee;
 use crate::{Answer, call::RpcCall, convert};
 
 /// The two sections into which geth divides the pool.
@@ -29,9 +29,9 @@ pub(crate) enum TransactionFormat {
 }
 
 /// Transactions of a sender by nonce, converted one at a time while they are serialized.
-struct ByNonce<'a>(&'a [Tx], TransactionFormat);
+struct TransactionsByNonce<'a>(&'a [Tx], TransactionFormat);
 
-impl Serialize for ByNonce<'_> {
+impl Serialize for TransactionsByNonce<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let Self(txs, format) = *self;
         match format {
@@ -61,14 +61,14 @@ fn by_sender<'a>(
     senders: &'a [SenderContent],
     section: fn(&SenderContent) -> &[Tx],
     format: TransactionFormat,
-) -> BTreeMap<String, ByNonce<'a>> {
+) -> BTreeMap<String, TransactionsByNonce<'a>> {
     senders
         .iter()
         .filter(|content| !section(content).is_empty())
         .map(|content| {
             (
                 content.sender.to_string(),
-                ByNonce(section(content), format),
+                TransactionsByNonce(section(content), format),
             )
         })
         .collect()
@@ -92,8 +92,8 @@ pub(crate) fn content_from(rpc: &RpcCall, address: &Address) -> Answer {
         None => (&[], &[]),
     };
     rpc.json(&PoolSections {
-        pending: ByNonce(pending, TransactionFormat::Full),
-        queued: ByNonce(queued, TransactionFormat::Full),
+        pending: TransactionsByNonce(pending, TransactionFormat::Full),
+        queued: TransactionsByNonce(queued, TransactionFormat::Full),
     })
 }
 
@@ -102,7 +102,7 @@ pub(crate) fn content_from(rpc: &RpcCall, address: &Address) -> Answer {
 pub(crate) fn list(rpc: &RpcCall, limit: u64) -> Answer {
     let limit = usize::try_from(limit).unwrap_or(usize::MAX);
     let txs = rpc.context.txpool.starting_at(Address::ZERO, 0, limit);
-    rpc.json(&convert::Pending(&txs))
+    rpc.json(&convert::PendingTransactionsJson(&txs))
 }
 
 /// Why a transaction left the pool without being included in a block.
@@ -126,8 +126,8 @@ pub(crate) fn dropped(rpc: &RpcCall, hash: &B256) -> Answer {
 pub(crate) fn status(rpc: &RpcCall) -> Answer {
     let stats = rpc.context.txpool.stats();
     rpc.json(&PoolSections {
-        pending: U64::from(stats.executable),
-        queued: U64::from(stats.count - stats.executable),
+        pending: U64::from(stats.executable_count),
+        queued: U64::from(stats.transaction_count - stats.executable_count),
     })
 }
 
@@ -171,7 +171,7 @@ impl From<WaitReason> for WaitStatus {
 /// Answers `txpool_waiting` with the reason why a transaction waits, or with `null` if it is not in
 /// this node's pool.
 pub(crate) fn waiting(rpc: &RpcCall, hash: &B256) -> Answer {
-    let base_fee = next_fee(rpc, &rpc.chain().head());
+    let base_fee = next_block_base_fee(rpc, &rpc.chain().head());
     let reason = rpc.context.txpool.wait_reason(hash, base_fee);
     rpc.json(&reason.map(WaitStatus::from))
 }
@@ -179,7 +179,7 @@ pub(crate) fn waiting(rpc: &RpcCall, hash: &B256) -> Answer {
 /// Answers `axolotl_poolTransactions` with a page of the pool, and why each transaction waits.
 pub(crate) fn page(rpc: &RpcCall, offset: u64, limit: usize) -> Answer {
     let offset = usize::try_from(offset).unwrap_or(usize::MAX);
-    let base_fee = next_fee(rpc, &rpc.chain().head());
+    let base_fee = next_block_base_fee(rpc, &rpc.chain().head());
     let found = rpc.context.txpool.waiting(offset, limit, base_fee);
     let transactions = found
         .transactions
@@ -189,7 +189,7 @@ pub(crate) fn page(rpc: &RpcCall, offset: u64, limit: usize) -> Answer {
             why: WaitStatus::from(*reason),
         });
     rpc.json(&PoolPage {
-        total: U64::from(found.total),
+        total: U64::from(found.total_in_pool),
         transactions: transactions.collect(),
     })
 }

@@ -5,8 +5,8 @@ use std::{sync::Arc, time::Duration};
 use alloy_primitives::{Address, B256, Bytes, U256, keccak256};
 use axolotl_common::limits::BURST_TRANSACTIONS;
 use axolotl_jsonrpc::reasons::JOURNAL;
-use axolotl_ledger::{Account, FlatState, Role, TransactionError};
-use axolotl_metrics::spans::Stage;
+use axolotl_ledger::{Account, AccountRole, FlatState, TransactionError};
+use axolotl_metrics::spans::TraceStage;
 use axolotl_txpool::{JournalFailure, SenderState, TxOrigin, TxPoolError};
 use serde_json::value::RawValue;
 use tokio::{
@@ -19,8 +19,8 @@ use crate::{
     call::RpcCall,
     error::RpcError,
     eth::{account_rules, blocks::receipt_of},
-    groups::Groups,
-    params::{BlockParam, Count, Data, Params},
+    groups::JobBatcher,
+    params::{BlockParam, Data, FeeHistoryBlockCount, Params},
     state::account_in,
 };
 
@@ -42,7 +42,7 @@ const MAX_GROUPED_PARAMS_BYTES: usize = 2 * MAX_GROUPED_TX_BYTES + 64;
 const ADMISSION_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The queue of transactions that wait to be admitted.
-pub(crate) type Admissions = Groups<Submission, Result<B256, RpcError>>;
+pub(crate) type Admissions = JobBatcher<Submission, Result<B256, RpcError>>;
 
 /// Returns the permits of the transactions that may wait longer than [`ADMISSION_TIMEOUT`].
 pub(crate) fn burst_permits() -> Arc<Semaphore> {
@@ -52,7 +52,7 @@ pub(crate) fn burst_permits() -> Arc<Semaphore> {
 /// A transaction that a client sent.
 pub(crate) struct Submission {
     call: RpcCall,
-    raw: Bytes,
+    raw_transaction: Bytes,
     /// The request's span, so that log lines during admission name the request.
     span: tracing::Span,
     /// When the transaction has waited too long; `None` if it holds a burst permit.
@@ -106,7 +106,7 @@ pub(crate) async fn accept_all(
         let room = rpc
             .context
             .txpool
-            .check_room(&raw, rpc.caller.client.known());
+            .check_room(&raw, rpc.caller.client.non_empty());
         if room.is_ok() {
             let call = rpc.clone();
             let span = tracing::Span::current();
@@ -123,7 +123,7 @@ pub(crate) async fn accept_all(
 
             group.push(Submission {
                 call,
-                raw,
+                raw_transaction: raw,
                 span,
                 deadline,
                 _burst_permit: permit,
@@ -134,7 +134,7 @@ pub(crate) async fn accept_all(
 
     let are_all_groupable = group
         .iter()
-        .all(|submission| submission.raw.len() <= MAX_GROUPED_TX_BYTES);
+        .all(|submission| submission.raw_transaction.len() <= MAX_GROUPED_TX_BYTES);
     let admitted = if are_all_groupable {
         rpc.admissions
             .run(rpc.caller.client, group)
@@ -152,7 +152,7 @@ pub(crate) async fn accept_all(
         rpc.context
             .metrics
             .spans()
-            .add(hash.0, Stage::Rpc, started_at);
+            .add(hash.0, TraceStage::Rpc, started_at);
         Ok(hash)
     };
     Ok(room_checks.into_iter().map(answer).collect())
@@ -163,7 +163,10 @@ pub(crate) async fn accept_all(
 pub(crate) fn admit(group: Vec<Submission>) -> Vec<Result<B256, RpcError>> {
     let check_and_add = |submission: &Submission| {
         let Submission {
-            call, raw, span, ..
+            call,
+            raw_transaction: raw,
+            span,
+            ..
         } = submission;
 
         // Check for room again, because the txpool may have filled during the wait. A transaction
@@ -176,7 +179,7 @@ pub(crate) fn admit(group: Vec<Submission>) -> Vec<Result<B256, RpcError>> {
         } else {
             call.context
                 .txpool
-                .check_room(raw, call.caller.client.known())
+                .check_room(raw, call.caller.client.non_empty())
         };
         room.map_err(|error| txpool_error(&error))?;
 
@@ -235,7 +238,7 @@ fn add_to_pool(rpc: &RpcCall, raw: &Bytes) -> Result<Option<B256>, RpcError> {
     let origin = rpc
         .caller
         .client
-        .known()
+        .non_empty()
         .map_or(TxOrigin::Local, TxOrigin::Client);
     let rule_gas = account_rules::check(rpc, &tx, sender)?;
 
@@ -244,7 +247,7 @@ fn add_to_pool(rpc: &RpcCall, raw: &Bytes) -> Result<Option<B256>, RpcError> {
             // A block may have closed the sender's nonce gap since the state was read, so read it
             // again. Ignore errors: the transaction is accepted, and the next block updates the
             // sender too.
-            if !added.executable
+            if !added.is_executable
                 && let Ok(state) = rpc.state(BlockParam::Latest)
                 && let Ok(account) = account_in(&*state, &tx.sender())
                 && let Ok(sender) = sender_state(rpc, &*state, tx.sender(), account)
@@ -277,7 +280,8 @@ fn sender_state(
     Ok(SenderState {
         nonce: account.as_ref().map_or(0, |account| account.nonce),
         balance: account.map_or(U256::ZERO, |account| account.balance),
-        role: Role::of(&rpc.chain().next_params(), state, sender).map_err(RpcError::internal)?,
+        role: AccountRole::of(&rpc.chain().next_params(), state, sender)
+            .map_err(RpcError::internal)?,
     })
 }
 
@@ -286,14 +290,14 @@ fn sender_state(
 pub(crate) async fn accept_and_wait(rpc: &RpcCall, params: &Params<'_>) -> Answer {
     params.at_most(2)?;
     let Data(raw) = params.required(0)?;
-    let requested_ms: Option<Count> = params.optional(1)?;
+    let requested_ms: Option<FeeHistoryBlockCount> = params.optional(1)?;
 
     let max_timeout = rpc
         .limits()
         .call_timeout
         .saturating_sub(RESERVED_RECEIPT_TIME);
     let timeout = requested_ms
-        .map(|Count(ms)| Duration::from_millis(ms))
+        .map(|FeeHistoryBlockCount(ms)| Duration::from_millis(ms))
         .filter(|requested| !requested.is_zero())
         .map_or(max_timeout, |requested| requested.min(max_timeout));
     let deadline = Instant::now() + timeout;

@@ -8,14 +8,14 @@ use alloy_rpc_types_eth::{
     Block, BlockTransactions, Header as RpcHeader, Log, Transaction, TransactionInfo,
 };
 use axolotl_ledger::{
-    CallOutcome, Simulated, SimulatedBlock, SimulatedCall, Simulation, SimulationError,
-    TraceLimits, TransactionError, simulate,
+    BlockToSimulate, CallOutcome, SimulatedBlockResult, SimulatedCallResult, SimulationContext,
+    SimulationError, TraceLimits, TransactionError, simulate,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::{
-    Answer, Rpc,
+    Answer, RpcServerState,
     call::RpcCall,
     error::{ErrorKind, RpcError},
     eth::{
@@ -23,7 +23,7 @@ use crate::{
         request::{AccountOverrides, BlockOverrides, Description, state_overrides},
     },
     params::{BlockParam, Params},
-    state::View,
+    state::BlockStateView,
 };
 
 /// Most blocks in a request, gaps included (geth's bound).
@@ -53,7 +53,7 @@ struct Options {
 }
 
 /// A parsed request.
-pub(crate) struct Request {
+pub(crate) struct SimulateRequest {
     blocks: Vec<BlockDescription>,
     traces_transfers: bool,
     validates_calls: bool,
@@ -61,7 +61,7 @@ pub(crate) struct Request {
     base_block: BlockParam,
 }
 
-impl Request {
+impl SimulateRequest {
     /// Parses the parameters, and checks the numbers of blocks and calls.
     pub(crate) fn read(params: &Params<'_>) -> Result<Self, RpcError> {
         params.at_most(2)?;
@@ -106,17 +106,17 @@ impl Request {
 
         let memory = rpc.memory();
         let limits = TraceLimits {
-            time: rpc,
-            memory: &memory,
+            time_limit: rpc,
+            memory_budget: &memory,
         };
-        let simulation = Simulation {
+        let simulation = SimulationContext {
             spec: rpc.chain().spec(),
             parent: &view.header,
             parent_hash: view.header.hash_slow(),
-            state: view.state.as_ref(),
-            validates: self.validates_calls,
+            parent_state: view.state.as_ref(),
+            validates_calls: self.validates_calls,
             logs_transfers: self.traces_transfers,
-            gas_cap: rpc.limits().call_gas_cap,
+            total_gas_cap: rpc.limits().call_gas_cap,
         };
         let results = simulate(&simulation, blocks, limits).map_err(|error| match error {
             SimulationError::TooLarge => memory.refusal(),
@@ -142,8 +142,8 @@ fn plan_blocks(
     described: Vec<BlockDescription>,
     base: &Header,
     chain_id: u64,
-) -> Result<Vec<SimulatedBlock>, RpcError> {
-    let mut blocks: Vec<SimulatedBlock> = Vec::with_capacity(described.len());
+) -> Result<Vec<BlockToSimulate>, RpcError> {
+    let mut blocks: Vec<BlockToSimulate> = Vec::with_capacity(described.len());
     // The number and timestamp of the last block so far.
     let mut number = base.number;
     let mut time = base.timestamp;
@@ -170,13 +170,13 @@ fn plan_blocks(
 
         for gap in number + 1..next_number {
             time = time.saturating_add(BLOCK_INTERVAL_SECS);
-            blocks.push(SimulatedBlock {
+            blocks.push(BlockToSimulate {
                 header: Header {
                     number: gap,
                     timestamp: time,
                     ..template.clone()
                 },
-                ..SimulatedBlock::default()
+                ..BlockToSimulate::default()
             });
         }
 
@@ -202,9 +202,9 @@ fn plan_blocks(
         header.parent_beacon_block_root = Some(beacon_root.unwrap_or_default());
 
         let calls = block.calls.unwrap_or_default().into_iter();
-        blocks.push(SimulatedBlock {
+        blocks.push(BlockToSimulate {
             header,
-            overrides: state_overrides(block.state_overrides.unwrap_or_default())?,
+            state_overrides: state_overrides(block.state_overrides.unwrap_or_default())?,
             calls: calls
                 .map(|call| call.into_request(chain_id))
                 .collect::<Result<_, _>>()?,
@@ -227,7 +227,11 @@ fn empty_header() -> Header {
 }
 
 /// Returns the JSON-RPC error for a simulation that failed.
-fn simulation_error(rpc: &Rpc, view: &View, error: SimulationError) -> RpcError {
+fn simulation_error(
+    rpc: &RpcServerState,
+    view: &BlockStateView,
+    error: SimulationError,
+) -> RpcError {
     let text = error.to_string();
     match error {
         SimulationError::Call(error) => call_error(rpc, view, error),
@@ -272,13 +276,13 @@ struct CallResult {
 }
 
 impl BlockResult {
-    fn new(result: Simulated, has_full_transactions: bool) -> Self {
-        let Simulated {
+    fn new(result: SimulatedBlockResult, has_full_transactions: bool) -> Self {
+        let SimulatedBlockResult {
             header,
             hash,
-            size,
+            size_bytes: size,
             transactions,
-            calls,
+            call_results: calls,
         } = result;
 
         let transaction_info = |index: usize, transaction: B256| TransactionInfo {
@@ -336,8 +340,8 @@ impl BlockResult {
 }
 
 impl CallResult {
-    fn new(call: SimulatedCall, transaction_info: &TransactionInfo) -> Self {
-        let gas_cap_note = if call.is_capped {
+    fn new(call: SimulatedCallResult, transaction_info: &TransactionInfo) -> Self {
+        let gas_cap_note = if call.is_gas_capped {
             " (gas limit was capped by the RPC server's global gas cap)"
         } else {
             ""
@@ -370,7 +374,7 @@ impl CallResult {
             return_data,
             logs: logs.collect(),
             gas_used: U64::from(gas_used),
-            max_used_gas: U64::from(call.max_used_gas),
+            max_used_gas: U64::from(call.gas_before_refunds),
             status: U64::from(u8::from(error.is_none())),
             error: error.map(|error| error.to_json()),
         }

@@ -54,16 +54,16 @@ pub enum SyncRequest {
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Announcement {
     /// The hash of the upstream's genesis document.
-    pub genesis: Hash,
+    pub genesis_hash: Hash,
     /// The height of the upstream's head.
-    pub height: Height,
+    pub head_height: Height,
     /// The epoch of the upstream's next block.
     pub epoch: Epoch,
     /// The lowest height from which on the upstream holds every block.
-    pub oldest: Height,
+    pub oldest_height: Height,
     /// The restart and forced records of the upstream's timeline that follow the follower's epoch,
     /// and whose base is not above the follower's head.
-    pub timeline: Vec<SignedRecord>,
+    pub timeline_records: Vec<SignedRecord>,
     /// The blocks after the follower's head, if it asked for them.
     pub blocks: Vec<ServedBlock>,
 }
@@ -72,7 +72,7 @@ pub struct Announcement {
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct GenesisPart {
     /// Length of the whole document.
-    pub length: u64,
+    pub total_bytes: u64,
     /// The document's bytes from the requested offset on, as far as they fit an answer.
     pub bytes: Vec<u8>,
 }

@@ -9,7 +9,7 @@ use alloy_eips::eip2718::Encodable2718;
 use alloy_primitives::{Bytes, keccak256};
 use alloy_rpc_types_eth::Transaction;
 use axolotl_ledger::Tx;
-use axolotl_service::on_demand::OnDemand;
+use axolotl_service::on_demand::OnDemandBroadcast;
 use axolotl_txpool::TxPool;
 use serde_json::json;
 use tokio::{sync::broadcast, task::spawn_blocking, time::sleep};
@@ -37,7 +37,7 @@ pub(super) struct PendingFeed {
     upstream: Arc<dyn Upstream>,
     /// Used only to decode transactions.
     txpool: TxPool,
-    new_transactions: OnDemand<Tx>,
+    new_transactions: OnDemandBroadcast<Tx>,
 }
 
 impl PendingFeed {
@@ -45,7 +45,7 @@ impl PendingFeed {
         Arc::new(Self {
             upstream,
             txpool,
-            new_transactions: OnDemand::new(MAX_BUFFERED_TRANSACTIONS),
+            new_transactions: OnDemandBroadcast::new(MAX_BUFFERED_TRANSACTIONS),
         })
     }
 

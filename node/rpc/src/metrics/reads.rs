@@ -17,7 +17,7 @@ const SEND_METHOD_PREFIX: &str = "eth_send";
 const STATUS_METHOD: &str = "axolotl_status";
 
 #[derive(Debug, Default)]
-struct ReportWindow {
+struct ReadTimesWindow {
     call_count: u64,
     /// A ring buffer with the durations of the newest calls.
     durations: Vec<Duration>,
@@ -25,10 +25,10 @@ struct ReportWindow {
 
 /// The reads since the last report. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct ReadTimes(Arc<Mutex<ReportWindow>>);
+pub struct ReadTimes(Arc<Mutex<ReadTimesWindow>>);
 
 impl ReadTimes {
-    fn window(&self) -> MutexGuard<'_, ReportWindow> {
+    fn window(&self) -> MutexGuard<'_, ReadTimesWindow> {
         self.0.lock()
     }
 
@@ -54,7 +54,7 @@ impl ReadTimes {
     /// Returns the load since the last report, which was `elapsed` ago, and starts a new window.
     /// Returns `None` if there were no reads.
     pub fn take(&self, elapsed: Duration) -> Option<ReadLoad> {
-        let ReportWindow {
+        let ReadTimesWindow {
             call_count,
             mut durations,
         } = std::mem::take(&mut *self.window());

@@ -1,15 +1,15 @@
 use std::time::Duration;
 
-use axolotl_metrics::Catalog;
+use axolotl_metrics::MetricCatalog;
 use prometheus_client::{encoding::text::encode, registry::Registry};
 
 use super::RpcMetrics;
 use crate::RpcError;
 
 #[test]
-fn clients_cannot_choose_labels() {
+fn unknown_method_names_share_one_metric_label() {
     let (metrics, mut registry) = (RpcMetrics::default(), Registry::default());
-    metrics.declare(&mut Catalog::new(&mut registry));
+    metrics.declare(&mut MetricCatalog::new(&mut registry));
     let took = Duration::from_millis(20);
     metrics.called("eth_chainId", None, took);
     for method in ["eth_made_up", "x\"} 1\nevil 2"] {

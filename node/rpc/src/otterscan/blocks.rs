@@ -15,8 +15,8 @@ use crate::{
     call::RpcCall,
     convert,
     error::RpcError,
-    eth::blocks::need_receipts,
-    params::{BlockParam, Count, Params},
+    eth::blocks::check_receipts_held,
+    params::{BlockParam, FeeHistoryBlockCount, Params},
 };
 
 /// Most transactions in a page, as in Erigon.
@@ -62,7 +62,7 @@ pub(crate) fn details(rpc: &RpcCall, block: BlockParam) -> Answer {
     let Some(stored) = rpc.block(block)? else {
         return rpc.json(&Value::Null);
     };
-    need_receipts(&stored)?;
+    check_receipts_held(&stored)?;
 
     let fees = stored
         .receipts
@@ -76,19 +76,19 @@ pub(crate) fn details(rpc: &RpcCall, block: BlockParam) -> Answer {
 }
 
 /// The page of a block's transactions that `ots_getBlockTransactions` asks for.
-pub(crate) struct Page {
+pub(crate) struct BlockTransactionsQuery {
     block: BlockParam,
     /// Pages are counted from the end of the block.
     page_number: usize,
     page_size: usize,
 }
 
-impl Page {
+impl BlockTransactionsQuery {
     /// Reads the parameters.
     pub(crate) fn read(params: &Params<'_>) -> Result<Self, RpcError> {
         params.at_most(3)?;
         let block = block_number(params, 0)?;
-        let Count(number) = params.optional(1)?.unwrap_or(Count(0));
+        let FeeHistoryBlockCount(number) = params.optional(1)?.unwrap_or(FeeHistoryBlockCount(0));
         Ok(Self {
             block,
             page_number: usize::try_from(number).unwrap_or(usize::MAX),
@@ -102,7 +102,7 @@ impl Page {
         let Some(stored) = rpc.block(self.block)? else {
             return rpc.json(&Value::Null);
         };
-        need_receipts(&stored)?;
+        check_receipts_held(&stored)?;
 
         let block_transactions = &stored.block.transactions;
         let skipped_from_end = self.page_number.saturating_mul(self.page_size);

@@ -14,7 +14,7 @@ use axolotl_ledger::failures::MAX_REVERT_BYTES;
 use crate::{
     Answer,
     call::RpcCall,
-    debug::traces::{Before, Options, locate},
+    debug::traces::{BlockPreState, TraceOptions, locate},
     error::RpcError,
 };
 
@@ -26,8 +26,9 @@ pub(super) fn replay(
     first_index: usize,
     mut visit: impl FnMut(usize, &CallFrame) -> Result<bool, RpcError>,
 ) -> Result<(), RpcError> {
-    let options = Options::of(GethDebugTracingOptions::call_tracer(CallConfig::default()));
-    let before = Before::of(rpc, stored, None)?;
+    let options =
+        TraceOptions::with_tracer(GethDebugTracingOptions::call_tracer(CallConfig::default()));
+    let before = BlockPreState::load(rpc, stored, None)?;
     before.trace(
         rpc,
         &options,
@@ -94,7 +95,7 @@ fn answer_from_trace<T: serde::Serialize>(
 }
 
 /// `ots_traceTransaction`.
-pub(crate) fn all(rpc: &RpcCall, hash: &B256) -> Answer {
+pub(crate) fn trace_transaction(rpc: &RpcCall, hash: &B256) -> Answer {
     answer_from_trace(rpc, locate(rpc, hash)?, |root| {
         let entries = walk(root, |_| true).map(|(depth, frame)| TraceEntry {
             r#type: frame.typ.clone(),

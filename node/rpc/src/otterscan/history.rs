@@ -6,32 +6,32 @@
 use std::ops::Range;
 
 use alloy_primitives::Address;
-use axolotl_chain::{AddressTransactions, Order};
+use axolotl_chain::{AddressTransactions, TransactionListOrder};
 use axolotl_common::Height;
 use axolotl_jsonrpc::reasons::BLOCK_NOT_HELD;
 use serde::Serialize;
 
 use crate::{
-    Answer, Rpc,
+    Answer, RpcServerState,
     answers::AnswerBuffer,
-    by_address::{indexed, page_size},
+    by_address::{look_up_transactions, page_size},
     call::RpcCall,
     convert,
     error::RpcError,
-    eth::blocks::need_receipts,
-    params::{AddressParam, Count, Params},
+    eth::blocks::check_receipts_held,
+    params::{AddressParam, FeeHistoryBlockCount, Params},
 };
 
 /// Looks up an address's transactions in a range of blocks, using the address index.
 pub(super) fn in_blocks(
-    rpc: &Rpc,
+    rpc: &RpcServerState,
     address: &Address,
     blocks: Range<u64>,
-    order: Order,
+    order: TransactionListOrder,
     max_transactions: usize,
 ) -> Result<AddressTransactions, RpcError> {
     let positions = (Height(blocks.start), 0)..(Height(blocks.end), 0);
-    indexed(rpc, address, positions, order, max_transactions)
+    look_up_transactions(rpc, address, positions, order, max_transactions)
 }
 
 /// Returns the error for a search that needs blocks which are older than the address index.
@@ -52,21 +52,21 @@ struct TimedReceipt {
 }
 
 /// A page of an address's history.
-pub(crate) struct Search {
+pub(crate) struct AddressHistoryQuery {
     address: Address,
     /// The page starts with the next block after this one, in `order`. With 0, it starts at the
     /// newest or the oldest block of the chain.
     cursor_block: u64,
-    order: Order,
+    order: TransactionListOrder,
     page_size: usize,
 }
 
-impl Search {
+impl AddressHistoryQuery {
     /// Reads the parameters.
-    pub(crate) fn read(params: &Params<'_>, order: Order) -> Result<Self, RpcError> {
+    pub(crate) fn read(params: &Params<'_>, order: TransactionListOrder) -> Result<Self, RpcError> {
         params.at_most(3)?;
         let AddressParam(address) = params.required(0)?;
-        let Count(cursor_block) = params.required(1)?;
+        let FeeHistoryBlockCount(cursor_block) = params.required(1)?;
         Ok(Self {
             address,
             cursor_block,
@@ -76,15 +76,15 @@ impl Search {
     }
 
     /// Returns the blocks of the page, and whether the history ends with them.
-    fn page_blocks(&self, rpc: &Rpc) -> Result<(Range<u64>, bool), RpcError> {
+    fn page_blocks(&self, rpc: &RpcServerState) -> Result<(Range<u64>, bool), RpcError> {
         let find = |blocks, limit| in_blocks(rpc, &self.address, blocks, self.order, limit);
 
         let first = rpc.origin_height() + 1;
         let end = rpc.head_height() + 1;
         let searched = match (self.order, self.cursor_block) {
             (_, 0) => first..end,
-            (Order::NewestFirst, cursor) => first..cursor.min(end),
-            (Order::OldestFirst, cursor) => cursor.saturating_add(1).max(first)..end,
+            (TransactionListOrder::NewestFirst, cursor) => first..cursor.min(end),
+            (TransactionListOrder::OldestFirst, cursor) => cursor.saturating_add(1).max(first)..end,
         };
 
         // The page ends with the whole block of the transaction that fills it.
@@ -92,10 +92,10 @@ impl Search {
         let last_of_full_page = found.heights_and_indexes.get(self.page_size - 1);
         let (page, rest) = match (last_of_full_page, self.order) {
             (None, _) => (searched, 0..0),
-            (Some(&(Height(last), _)), Order::NewestFirst) => {
+            (Some(&(Height(last), _)), TransactionListOrder::NewestFirst) => {
                 (last..searched.end, searched.start..last)
             }
-            (Some(&(Height(last), _)), Order::OldestFirst) => {
+            (Some(&(Height(last), _)), TransactionListOrder::OldestFirst) => {
                 (searched.start..last + 1, last + 1..searched.end)
             }
         };
@@ -113,7 +113,7 @@ impl Search {
             rpc,
             &self.address,
             blocks.clone(),
-            Order::NewestFirst,
+            TransactionListOrder::NewestFirst,
             usize::MAX,
         )?;
         if !index_covers(&found, &blocks) {
@@ -128,8 +128,8 @@ impl Search {
 
         // For Otterscan, the first page is the newest, whichever way the search goes.
         let (is_first, is_last) = match self.order {
-            Order::NewestFirst => (self.cursor_block == 0, is_end),
-            Order::OldestFirst => (is_end, self.cursor_block == 0),
+            TransactionListOrder::NewestFirst => (self.cursor_block == 0, is_end),
+            TransactionListOrder::OldestFirst => (is_end, self.cursor_block == 0),
         };
 
         let mut answer = rpc.answer();
@@ -159,7 +159,7 @@ fn write_block(
     rpc.call_deadline.check()?;
     let (Height(height), _) = positions[0];
     let stored = rpc.final_block(height)?;
-    need_receipts(&stored)?;
+    check_receipts_held(&stored)?;
 
     // Logs are numbered across the block, so compute the index of each transaction's first log.
     let mut first_log_indexes = vec![0];

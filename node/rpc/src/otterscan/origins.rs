@@ -10,7 +10,7 @@ use std::{ops::Range, sync::Arc};
 use alloy_eips::eip7702::constants::EIP7702_DELEGATION_DESIGNATOR;
 use alloy_primitives::{Address, B256};
 use alloy_rpc_types_trace::otterscan::{ContractCreator, OperationType};
-use axolotl_chain::{Order, StoredBlock};
+use axolotl_chain::{StoredBlock, TransactionListOrder};
 use axolotl_common::Height;
 use axolotl_jsonrpc::reasons::STATE_NOT_HELD;
 use axolotl_ledger::Account;
@@ -32,7 +32,7 @@ const BLOCKS_BEFORE_BISECTING: usize = 8;
 const MAX_BLOCKS_READ: usize = 256;
 
 /// The block with which an account first met a condition.
-enum FirstMet {
+enum FirstMatchingBlock {
     /// Exactly this block.
     InBlock(u64),
     /// This block, whose state is the oldest that the node has, or an earlier one.
@@ -60,7 +60,7 @@ fn find_first_met(
     address: &Address,
     head: u64,
     condition: impl Fn(&Account) -> bool,
-) -> Result<FirstMet, RpcError> {
+) -> Result<FirstMatchingBlock, RpcError> {
     let chain = rpc.chain();
     let mut oldest = chain.oldest_state().0;
     if !chain.origin().is_history_complete(chain.oldest_block()) {
@@ -80,9 +80,9 @@ fn find_first_met(
     }
 
     if candidates.start > oldest {
-        Ok(FirstMet::InBlock(candidates.start))
+        Ok(FirstMatchingBlock::InBlock(candidates.start))
     } else {
-        Ok(FirstMet::AtOrBefore(oldest))
+        Ok(FirstMatchingBlock::AtOrBefore(oldest))
     }
 }
 
@@ -98,7 +98,11 @@ fn sent_in(stored: &StoredBlock, sender: Address) -> impl Iterator<Item = (u64, 
 
 /// Returns the hash of the sender's final transaction with this nonce. Even a used nonce may have
 /// no transaction, because an authorization (EIP-7702) or the genesis may have used it.
-pub(crate) fn sent(rpc: &RpcCall, sender: Address, nonce: u64) -> Result<Option<B256>, RpcError> {
+pub(crate) fn transaction_by_nonce(
+    rpc: &RpcCall,
+    sender: Address,
+    nonce: u64,
+) -> Result<Option<B256>, RpcError> {
     let head = rpc.head_height();
     let (account, is_contract) = account_at(rpc, &sender, head)?;
     if account.nonce <= nonce || is_contract {
@@ -106,13 +110,13 @@ pub(crate) fn sent(rpc: &RpcCall, sender: Address, nonce: u64) -> Result<Option<
     }
 
     match find_first_met(rpc, &sender, head, |account| account.nonce > nonce)? {
-        FirstMet::InBlock(height) => {
+        FirstMatchingBlock::InBlock(height) => {
             let stored = rpc.final_block(height)?;
             let found = sent_in(&stored, sender).find(|(used, _)| *used == nonce);
             Ok(found.map(|(_, hash)| hash))
         }
-        FirstMet::AtOrBefore(height) if height == rpc.origin_height() => Ok(None),
-        FirstMet::AtOrBefore(height) => {
+        FirstMatchingBlock::AtOrBefore(height) if height == rpc.origin_height() => Ok(None),
+        FirstMatchingBlock::AtOrBefore(height) => {
             sent_by_index(rpc, sender, nonce, rpc.origin_height() + 1..height + 1)
         }
     }
@@ -147,7 +151,13 @@ fn sent_by_index(
     }
 
     // Unless the search has found a lower nonce, the transaction may be older than the index.
-    let index = in_blocks(rpc, &sender, candidates.clone(), Order::OldestFirst, 0)?;
+    let index = in_blocks(
+        rpc,
+        &sender,
+        candidates.clone(),
+        TransactionListOrder::OldestFirst,
+        0,
+    )?;
     if index.complete_from_height.0 > candidates.start {
         return Err(not_indexed(index.complete_from_height));
     }
@@ -164,7 +174,13 @@ fn next_sending_block(
 ) -> Result<Option<Arc<StoredBlock>>, RpcError> {
     loop {
         rpc.call_deadline.check()?;
-        let next = in_blocks(rpc, &sender, blocks.clone(), Order::OldestFirst, 1)?;
+        let next = in_blocks(
+            rpc,
+            &sender,
+            blocks.clone(),
+            TransactionListOrder::OldestFirst,
+            1,
+        )?;
         let Some(&(Height(height), _)) = next.heights_and_indexes.first() else {
             return Ok(None);
         };
@@ -200,15 +216,17 @@ pub(crate) fn creator(
     }
 
     match find_first_met(rpc, &contract, head, Account::has_code)? {
-        FirstMet::InBlock(height) => {
+        FirstMatchingBlock::InBlock(height) => {
             let stored = rpc.final_block(height)?;
             match deployed_in(&stored, contract) {
                 Some(creation) => Ok(Some(creation)),
                 None => created_by_contract(rpc, &stored, contract),
             }
         }
-        FirstMet::AtOrBefore(height) if height == rpc.origin_height() => Ok(None),
-        FirstMet::AtOrBefore(height) => deployed_by_index(rpc, contract, height).map(Some),
+        FirstMatchingBlock::AtOrBefore(height) if height == rpc.origin_height() => Ok(None),
+        FirstMatchingBlock::AtOrBefore(height) => {
+            deployed_by_index(rpc, contract, height).map(Some)
+        }
     }
 }
 
@@ -261,7 +279,7 @@ fn deployed_by_index(
         rpc,
         &contract,
         blocks,
-        Order::OldestFirst,
+        TransactionListOrder::OldestFirst,
         MAX_CREATION_CANDIDATES,
     )?
     .heights_and_indexes;

@@ -13,11 +13,11 @@ use crate::RpcLimits;
 const TOKEN: &str = "a-token-of-clients";
 
 #[tokio::test]
-async fn callers_show_a_token_and_call_what_is_allowed() {
+async fn calls_need_the_bearer_token_and_a_method_on_the_allow_list() {
     let mut fixture = Fixture::new(RpcLimits::default());
     fixture.context.access = RpcAccess {
-        token: Some(TOKEN.parse().unwrap()),
-        methods: "eth_,net_version".parse().unwrap(),
+        token_file: Some(TOKEN.parse().unwrap()),
+        allowed_methods: "eth_,net_version".parse().unwrap(),
         ..RpcAccess::default()
     };
     let server = Server::of(fixture);

@@ -131,7 +131,7 @@ async fn calls_run_in_the_block_that_their_overrides_describe() {
 }
 
 #[tokio::test]
-async fn a_contract_lands_where_its_keyless_deployment_says() {
+async fn a_keyless_deployment_creates_its_contract_at_the_predicted_address() {
     let fixture = Fixture::new(RpcLimits::default());
     let rpc = fixture.rpc();
     // Nobody has the key of this signature: the sender follows from it, and the contract's address from the sender.

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::{Fixture, ok};
 use crate::{
-    Rpc, RpcLimits,
+    RpcLimits, RpcServerState,
     followers::protocol::{Announcement, MAX_NEW_BLOCKS, METHOD, SyncRequest, decode, encode},
 };
 
@@ -22,15 +22,15 @@ fn above(height: u64) -> Value {
 }
 
 /// Returns the announced head, and the heights of the blocks that come with it.
-async fn announced(rpc: &Arc<Rpc>, height: u64) -> (u64, Vec<u64>) {
+async fn announced(rpc: &Arc<RpcServerState>, height: u64) -> (u64, Vec<u64>) {
     let answer = ok(rpc, METHOD, above(height)).await;
     let found: Announcement = answer.as_str().and_then(decode).expect("an announcement");
     let heights = found.blocks.iter().map(|block| block.proof.height().0);
-    (found.height.0, heights.collect())
+    (found.head_height.0, heights.collect())
 }
 
 #[tokio::test]
-async fn a_follower_gets_the_next_blocks_unless_it_must_sync() {
+async fn a_follower_is_sent_new_blocks_but_only_the_head_height_if_it_is_far_behind() {
     let fixture = Fixture::new(RpcLimits::default());
     let rpc = fixture.rpc();
     let mut waiting = pin!(announced(&rpc, 0));

@@ -16,7 +16,7 @@ use axolotl_jsonrpc::subscriptions::Subscriber;
 use serde_json::{Value, json};
 
 use super::{Fixture, MAX_FEE, call_from, logger, ok, send};
-use crate::{Rpc, RpcLimits, call::Caller};
+use crate::{RpcLimits, RpcServerState, call::Caller};
 
 mod blocks;
 mod otterscan;
@@ -35,7 +35,7 @@ const TARGET: Address = Address::repeat_byte(0x42);
 /// A chain with transactions of every type, logs, a contract, failures, and a pool.
 pub(super) struct Varied {
     pub(super) fixture: Fixture,
-    pub(super) rpc: Arc<Rpc>,
+    pub(super) rpc: Arc<RpcServerState>,
     pub(super) contract: Address,
     /// An account that delegates to the contract.
     delegated: Address,
@@ -147,7 +147,7 @@ pub(super) async fn every_row(varied: &Varied, caller: &Caller) -> Vec<Row> {
 }
 
 #[tokio::test]
-async fn answers_have_their_form_and_wrong_parameters_are_named() {
+async fn every_method_returns_the_expected_shape_and_error_codes_for_wrong_parameters() {
     let varied = Varied::new().await;
     let caller = Caller {
         subscriber: Some(Subscriber::default()),

@@ -13,7 +13,7 @@ const OF_TRANSACTIONS: [&str; 6] = [
 ];
 
 #[tokio::test]
-async fn an_unknown_transaction_may_lie_in_a_missing_block() {
+async fn an_unknown_transaction_gives_an_error_instead_of_null_while_history_is_incomplete() {
     let fixture = Fixture::new(RpcLimits::default());
     let rpc = fixture.rpc();
     let target = TxKind::Call(Address::repeat_byte(7));
@@ -47,7 +47,7 @@ async fn an_unknown_transaction_may_lie_in_a_missing_block() {
 }
 
 #[tokio::test]
-async fn an_unknown_block_may_be_a_missing_one() {
+async fn an_unknown_block_hash_gives_an_error_while_history_is_incomplete() {
     let fixture = Fixture::new(RpcLimits::default());
     let rpc = fixture.rpc();
     fixture.mine();
@@ -79,7 +79,7 @@ async fn an_unknown_block_may_be_a_missing_one() {
 }
 
 #[tokio::test]
-async fn parts_of_an_uncached_block_equal_the_whole_block() {
+async fn single_transactions_receipts_and_logs_of_an_uncached_block_match_the_whole_block() {
     let options = StorageOptions {
         block_cache_bytes: 0,
         ..StorageOptions::default()

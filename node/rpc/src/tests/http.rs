@@ -7,7 +7,7 @@ use std::{
 
 use alloy_primitives::{Address, Bytes, keccak256};
 use axolotl_service::{
-    http_client::{Trust, trusting},
+    http_client::{TlsTrust, trusting},
     http_server::bind,
     tls::ServerTls,
 };
@@ -183,7 +183,7 @@ async fn malformed_bodies_get_the_standard_error_codes() {
 #[tokio::test]
 async fn batches_are_answered_in_order_and_bounded() {
     let limits = RpcLimits {
-        max_batch: 4,
+        max_batch_calls: 4,
         max_response_bytes: 150,
         ..RpcLimits::default()
     };
@@ -273,10 +273,10 @@ async fn a_batch_yields_to_other_clients_between_calls() {
 }
 
 #[tokio::test]
-async fn large_bodies_are_refused_before_they_are_held() {
+async fn oversized_request_bodies_are_refused_before_they_are_buffered() {
     let limits = RpcLimits {
         max_body_bytes: 10_000,
-        max_bodies_bytes: 100 << 10,
+        body_budget_bytes: 100 << 10,
         ..RpcLimits::default()
     };
     let server = Server::start(limits);
@@ -484,9 +484,9 @@ fn post_of(body: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unread_answers_leave_room_for_small_ones_and_give_their_bytes_back() {
+async fn unread_responses_do_not_block_small_ones_and_their_memory_is_released() {
     let limits = RpcLimits {
-        max_answers_bytes: 4 << 20,
+        answer_budget_bytes: 4 << 20,
         write_timeout: Duration::from_secs(4),
         ..RpcLimits::default()
     };
@@ -582,7 +582,7 @@ async fn with_a_certificate_calls_come_by_https() {
     let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     std::fs::write(&certificate, made.cert.pem()).unwrap();
     std::fs::write(&key, made.key_pair.serialize_pem()).unwrap();
-    let trust = Trust::from_file(&certificate, |_| None).unwrap();
+    let trust = TlsTrust::from_file(&certificate, |_| None).unwrap();
     let tls = ServerTls::from_files(certificate, key).unwrap();
     let server = Server::start_with(Fixture::new(RpcLimits::default()), Some(tls));
     let client = trusting(trust).timeout(DEADLINE).build().unwrap();
@@ -632,7 +632,7 @@ async fn the_minimal_status_is_the_part_that_a_gateway_reads() {
 }
 
 #[tokio::test]
-async fn the_status_feed_has_changes_and_empty_lines_and_ends_with_the_server() {
+async fn the_status_stream_sends_changes_and_keep_alives_and_ends_when_the_server_stops() {
     let server = Server::start(RpcLimits::default());
     let client = axolotl_service::http_client::builder()
         .no_proxy()

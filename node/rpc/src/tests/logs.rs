@@ -55,7 +55,7 @@ async fn logs_fill_a_response_to_its_last_byte() {
 
 /// Indexers match on these texts.
 #[tokio::test]
-async fn a_refusal_names_its_limit_and_releases_its_memory() {
+async fn a_refused_log_query_names_the_exceeded_limit_and_releases_its_memory() {
     type Change = fn(&mut RpcLimits);
     let cases: [(Change, u64, i64, &str); 6] = [
         (
@@ -84,13 +84,13 @@ async fn a_refusal_names_its_limit_and_releases_its_memory() {
             "query timeout exceeded: block range too large (RPC_TIMEOUT); ask for fewer blocks",
         ),
         (
-            |limits| limits.max_answers_bytes = 500_000,
+            |limits| limits.answer_budget_bytes = 500_000,
             1,
             -32005,
             "limit exceeded: the node is sending too many large answers; block range too large for now; try again",
         ),
         (
-            |limits| limits.max_answers_bytes = 500_000,
+            |limits| limits.answer_budget_bytes = 500_000,
             2,
             -32005,
             "limit exceeded: the node is sending too many large answers; try again",
@@ -107,7 +107,10 @@ async fn a_refusal_names_its_limit_and_releases_its_memory() {
             ("eth_getFilterLogs", json!([filter])),
         ] {
             assert_eq!(err(&rpc, method, params).await, (code, message.to_owned()));
-            assert_eq!(rpc.answers.left(), rpc.limits().max_answers_bytes);
+            assert_eq!(
+                rpc.answer_budget.available_bytes(),
+                rpc.limits().answer_budget_bytes
+            );
         }
     }
 }
@@ -133,7 +136,7 @@ async fn a_filter_pages_by_whole_blocks_and_skips_none() {
 }
 
 #[tokio::test]
-async fn a_filter_keeps_the_logs_that_do_not_fit_its_batch() {
+async fn logs_that_overflow_a_batch_response_are_returned_by_the_next_filter_poll() {
     let fixture = chain();
     let rpc = fixture.rpc();
     let filter = json!([ok(&rpc, "eth_newFilter", json!([{}])).await]);

@@ -35,13 +35,13 @@ async fn post(server: &Server, body: &Value) -> Value {
 }
 
 #[tokio::test]
-async fn merged_reads_are_answered_as_alone_or_deferred_uncounted() {
+async fn a_merged_batch_answers_cheap_reads_as_usual_and_returns_uncounted_nulls_for_the_rest() {
     let mut fixture = Fixture::new(RpcLimits {
-        merged_timeout: DEADLINE,
+        merged_batch_timeout: DEADLINE,
         merged_call_timeout: DEADLINE,
         ..RpcLimits::default()
     });
-    fixture.context.access.methods = "eth_call,eth_getBalance,eth_newBlockFilter"
+    fixture.context.access.allowed_methods = "eth_call,eth_getBalance,eth_newBlockFilter"
         .parse()
         .unwrap();
     let server = Server::of(fixture);
@@ -79,10 +79,10 @@ async fn merged_reads_are_answered_as_alone_or_deferred_uncounted() {
 }
 
 #[tokio::test]
-async fn a_slow_merged_read_leaves_time_for_the_next() {
+async fn a_slow_call_in_a_merged_batch_times_out_and_the_next_is_still_answered() {
     let server = Server::start(RpcLimits {
         call_timeout: DEADLINE,
-        merged_timeout: DEADLINE,
+        merged_batch_timeout: DEADLINE,
         merged_call_timeout: Duration::from_secs(1),
         call_gas_cap: 1 << 50,
         ..RpcLimits::default()

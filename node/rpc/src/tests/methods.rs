@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use alloy_consensus::{Header, TxEip1559};
 use alloy_primitives::{Address, B256, Bytes, TxKind, U256, keccak256};
 use alloy_trie::{Nibbles, TrieAccount, proof::verify_proof};
-use axolotl_chain::{StateHistory, StorageOptions, prune_blocks};
+use axolotl_chain::{StateHistoryRetention, StorageOptions, prune_blocks};
 use axolotl_common::{CommitCertificate, Height, genesis::DEV_CHAIN_ID};
 use serde_json::{Value, json};
 
@@ -281,7 +281,7 @@ async fn a_search_of_blocks_that_were_dropped_is_refused() {
     let options = StorageOptions {
         indexes_by_address: Some(true),
         block_log_segment_bytes: 16 << 10,
-        state_history: StateHistory::Blocks(128),
+        state_history: StateHistoryRetention::Blocks(128),
         ..StorageOptions::default()
     };
     let fixture = Fixture::with(RpcLimits::default(), options);
@@ -358,7 +358,7 @@ async fn a_search_of_blocks_that_were_dropped_is_refused() {
 }
 
 #[tokio::test]
-async fn fees_have_a_history() {
+async fn fee_history_reports_base_fees_and_rewards_and_rejects_invalid_parameters() {
     let fixture = Fixture::new(RpcLimits::default());
     let rpc = fixture.rpc();
     send(&rpc, &fixture.sign(TxKind::Call(TARGET), 1, Bytes::new())).await;
@@ -402,9 +402,9 @@ async fn fees_have_a_history() {
 }
 
 #[tokio::test]
-async fn old_state_is_served_or_refused_with_the_range() {
+async fn retained_state_is_served_and_pruned_state_is_refused_with_the_available_range() {
     let options = StorageOptions {
-        state_history: StateHistory::Blocks(128),
+        state_history: StateHistoryRetention::Blocks(128),
         ..StorageOptions::default()
     };
     let fixture = Fixture::with(RpcLimits::default(), options);
@@ -441,7 +441,7 @@ async fn old_state_is_served_or_refused_with_the_range() {
 }
 
 #[tokio::test]
-async fn what_clients_probe_is_answered() {
+async fn chain_network_and_sync_status_methods_return_the_expected_values() {
     let fixture = Fixture::new(RpcLimits::default());
     let rpc = fixture.rpc();
     fixture.mine();

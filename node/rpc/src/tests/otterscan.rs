@@ -1,7 +1,7 @@
 //! Otterscan's API, called as its front end calls it.
 
 use alloy_primitives::hex;
-use axolotl_chain::StateHistory;
+use axolotl_chain::StateHistoryRetention;
 
 use super::*;
 
@@ -13,7 +13,7 @@ const REVERTER: [u8; 7] = hex!("365f5f37365ffd");
 /// A custom error with one byte of arguments.
 const ERROR: [u8; 5] = hex!("deadbeef01");
 
-fn indexing(state_history: StateHistory) -> (Fixture, Arc<Rpc>) {
+fn indexing(state_history: StateHistoryRetention) -> (Fixture, Arc<RpcServerState>) {
     let options = StorageOptions {
         indexes_by_address: Some(true),
         state_history,
@@ -24,11 +24,11 @@ fn indexing(state_history: StateHistory) -> (Fixture, Arc<Rpc>) {
     (fixture, rpc)
 }
 
-async fn pay(fixture: &Fixture, rpc: &Arc<Rpc>, to: Address) -> Value {
+async fn pay(fixture: &Fixture, rpc: &Arc<RpcServerState>, to: Address) -> Value {
     send(rpc, &fixture.sign(TxKind::Call(to), 1, Bytes::new())).await
 }
 
-async fn reason(rpc: &Arc<Rpc>, method: &str, params: Value) -> Value {
+async fn reason(rpc: &Arc<RpcServerState>, method: &str, params: Value) -> Value {
     let error = call(rpc, method, params).await.unwrap_err();
     error.to_json()["data"]["reason"].take()
 }
@@ -51,7 +51,7 @@ struct Scene {
 }
 
 impl Scene {
-    async fn set(fixture: &Fixture, rpc: &Arc<Rpc>) -> Self {
+    async fn set(fixture: &Fixture, rpc: &Arc<RpcServerState>) -> Self {
         let from = fixture.account.address();
         let (reverter, factory) = (from.create(0), from.create(1));
         let child_code = deploy(&[0]);
@@ -88,7 +88,7 @@ impl Scene {
 
 #[tokio::test]
 async fn otterscan_sees_the_calls_within_a_transaction() {
-    let (fixture, rpc) = indexing(StateHistory::All);
+    let (fixture, rpc) = indexing(StateHistoryRetention::All);
     let scene = Scene::set(&fixture, &rpc).await;
     let (from, factory) = (fixture.account.address(), scene.factory);
     let destroyed = factory.create(2);
@@ -141,7 +141,7 @@ async fn otterscan_sees_the_calls_within_a_transaction() {
 
 #[tokio::test]
 async fn otterscan_reads_blocks_in_pages_from_their_end() {
-    let (fixture, rpc) = indexing(StateHistory::All);
+    let (fixture, rpc) = indexing(StateHistoryRetention::All);
     let scene = Scene::set(&fixture, &rpc).await;
     assert_eq!(ok(&rpc, "ots_getApiLevel", json!([])).await, 8);
     let mut block = ok(&rpc, "eth_getBlockByNumber", json!(["0x2", true])).await;
@@ -207,7 +207,7 @@ async fn otterscan_pages_through_a_history_without_splitting_a_block() {
         "no_address_index"
     );
 
-    let (fixture, rpc) = indexing(StateHistory::All);
+    let (fixture, rpc) = indexing(StateHistoryRetention::All);
     let contract = fixture.account.address().create(0);
     let mut blocks = vec![vec![
         send(&rpc, &fixture.sign(TxKind::Create, 0, logger(B256::ZERO))).await,
@@ -276,7 +276,7 @@ async fn otterscan_pages_through_a_history_without_splitting_a_block() {
 async fn otterscan_finds_nonces_and_creators_in_the_state_or_the_index() {
     const BY_NONCE: &str = "ots_getTransactionBySenderAndNonce";
     const CREATOR: &str = "ots_getContractCreator";
-    let (mut fixture, rpc) = indexing(StateHistory::Blocks(128));
+    let (mut fixture, rpc) = indexing(StateHistoryRetention::Blocks(128));
     let scene = Scene::set(&fixture, &rpc).await;
     let from = fixture.account.address();
     let mut sent = vec![(1, scene.deployment.clone()), (3, scene.call.clone())];

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use super::{Fixture, http::Server};
 use crate::{
     RpcLimits,
-    export::{Exports, MAX_BLOCK_STREAMS},
+    export::{ExportAdmission, MAX_BLOCK_STREAMS},
 };
 
 const DEADLINE: Duration = Duration::from_secs(20);
@@ -66,9 +66,9 @@ async fn refusal(server: &Server, ticket: Option<&SnapshotReadTicket>) -> String
 }
 
 #[tokio::test]
-async fn only_a_fresh_ticket_of_the_authority_gets_the_chain_up_to_its_head() {
+async fn a_snapshot_download_needs_a_fresh_ticket_signed_by_the_registry() {
     let mut fixture = Fixture::new(RpcLimits::default());
-    fixture.context.access.token = Some(TOKEN.parse().unwrap());
+    fixture.context.access.token_file = Some(TOKEN.parse().unwrap());
     for _ in 0..3 {
         fixture.mine();
     }
@@ -123,14 +123,14 @@ async fn a_node_without_blocks_refuses_a_snapshot() {
 }
 
 #[test]
-fn a_ticket_stays_used_when_it_is_no_longer_remembered() {
-    let exports = Exports::new();
+fn a_used_ticket_is_refused_even_after_it_left_the_replay_cache() {
+    let exports = ExportAdmission::new();
     assert!((0..500).all(|ms| exports.use_ticket(ms ^ 1)));
     assert!((0..500).all(|ms| !exports.use_ticket(ms)));
 }
 
 #[tokio::test]
-async fn block_streams_run_beside_a_snapshot_and_free_their_places() {
+async fn block_streams_are_limited_apart_from_snapshots_and_free_their_slots_on_close() {
     const PATH: &str = "/blocks?from=1";
     let fixture = Fixture::new(RpcLimits::default());
     fixture.mine();

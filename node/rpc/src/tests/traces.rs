@@ -125,7 +125,7 @@ async fn traces_end_at_their_limits_and_give_their_memory_back() {
         ..unhurried()
     });
     let rpc = fixture.rpc();
-    let free = rpc.answers.left();
+    let free = rpc.answer_budget.available_bytes();
     let traced = |code: &str, options: Value| {
         let mut options = options;
         options["stateOverrides"] = json!({ TARGET.to_string(): { "code": code } });
@@ -138,7 +138,7 @@ async fn traces_end_at_their_limits_and_give_their_memory_back() {
     let short = json!({ "tracer": "callTracer", "timeout": "5ms" });
     let (code, message) = err(&rpc, "debug_traceCall", traced(endless, short)).await;
     assert_eq!((code, message.as_str()), (-32000, "execution timeout"));
-    assert_eq!(rpc.answers.left(), free);
+    assert_eq!(rpc.answer_budget.available_bytes(), free);
 
     // It calls itself as often as its gas allows: an answer several hundred levels deep.
     // PUSH0 five times, ADDRESS, GAS, CALL
@@ -331,7 +331,7 @@ async fn replays_have_calls_and_state_diffs() {
 }
 
 #[tokio::test]
-async fn the_origin_is_traced_as_an_empty_block() {
+async fn a_genesis_block_above_height_0_is_traced_as_an_empty_block() {
     let fixture = Fixture::at_origin(unhurried(), StorageOptions::default(), json!({}), 0x12d);
     let rpc = fixture.rpc();
     let hash = &ok(&rpc, "eth_getBlockByNumber", json!(["0x12d"])).await["hash"];

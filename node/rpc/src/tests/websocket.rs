@@ -175,7 +175,7 @@ async fn calls_and_notifications_share_a_connection() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_subscription_continues_after_the_last_event() {
     let server = Server::start(RpcLimits {
-        max_subscription_lag: 4,
+        max_subscription_lag_blocks: 4,
         ..RpcLimits::default()
     });
     let fixture = &server.fixture;
@@ -235,7 +235,7 @@ async fn a_subscription_continues_after_the_last_event() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_falls_behind_is_closed_with_the_reason() {
     let server = Server::start(RpcLimits {
-        max_subscription_lag: 2,
+        max_subscription_lag_blocks: 2,
         ..RpcLimits::default()
     });
     let fixture = &server.fixture;

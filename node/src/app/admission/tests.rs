@@ -22,12 +22,12 @@ fn entry(seed: u8, addresses: &[&str]) -> PeerEntry {
 }
 
 #[test]
-fn keys_come_from_members_settings_and_signed_lists_and_from_nothing_else() {
-    let registered = Registered {
-        joining: BTreeSet::new(),
-        barred: BTreeSet::new(),
-        admitted: addresses(&[(1, &["signed1"]), (3, &["signed3"])]),
-        hints: addresses(&[
+fn address_hints_add_addresses_but_never_a_key_to_the_peer_allow_list() {
+    let registered = RegisteredPeers {
+        joining_nodes: BTreeSet::new(),
+        barred_keys: BTreeSet::new(),
+        admitted_peers: addresses(&[(1, &["signed1"]), (3, &["signed3"])]),
+        address_hints: addresses(&[
             (1, &["hint1", "signed1"]),
             (2, &["hint2"]),
             (4, &["hint4"]),
@@ -46,9 +46,9 @@ fn keys_come_from_members_settings_and_signed_lists_and_from_nothing_else() {
         (5, &["hint5"]),
     ]);
     assert_eq!(list, expected);
-    let only_hints = Registered {
-        barred: BTreeSet::new(),
-        admitted: Addresses::new(),
+    let only_hints = RegisteredPeers {
+        barred_keys: BTreeSet::new(),
+        admitted_peers: Addresses::new(),
         ..registered
     };
     let list = allow_list(&[key(2)], &[], &only_hints, &BTreeSet::new());
@@ -56,19 +56,19 @@ fn keys_come_from_members_settings_and_signed_lists_and_from_nothing_else() {
 }
 
 #[test]
-fn registered_keys_displace_neither_members_nor_settings() {
+fn a_full_allow_list_keeps_validators_and_configured_peers_before_registry_listed_keys() {
     let numbered = |i: usize| {
         let mut key = [0; 32];
         key[..8].copy_from_slice(&(i as u64).to_be_bytes());
         PublicKey(key)
     };
-    let registered = Registered {
-        joining: BTreeSet::new(),
-        barred: BTreeSet::new(),
-        admitted: (0..MAX_ALLOWED_PEERS)
+    let registered = RegisteredPeers {
+        joining_nodes: BTreeSet::new(),
+        barred_keys: BTreeSet::new(),
+        admitted_peers: (0..MAX_ALLOWED_PEERS)
             .map(|i| (numbered(i), Vec::new()))
             .collect(),
-        hints: Addresses::new(),
+        address_hints: Addresses::new(),
     };
     let (member, former) = (PublicKey([0xff; 32]), PublicKey([0xfd; 32]));
     let configured = PeerEntry {
@@ -88,19 +88,19 @@ fn registered_keys_displace_neither_members_nor_settings() {
 }
 
 #[test]
-fn no_bar_applies_to_a_validator_or_a_drafted_node() {
+fn a_key_ban_does_not_apply_to_current_validators_or_those_of_a_drafted_recovery() {
     use axolotl_common::{ChainId, ChainRef, EpochRecord, Hash, NodeId, QuorumRule, VolumeId};
     let [seated, drafted, other] = [1, 2, 3].map(|k| Member {
         node_id: NodeId::numbered(k.into()),
         public_key: PublicKey([k; 32]),
         volume_id: VolumeId([k; 16]),
     });
-    let registered = Registered {
-        joining: BTreeSet::new(),
-        barred: [&seated, &drafted, &other]
+    let registered = RegisteredPeers {
+        joining_nodes: BTreeSet::new(),
+        barred_keys: [&seated, &drafted, &other]
             .map(|node| node.public_key)
             .into(),
-        ..Registered::default()
+        ..RegisteredPeers::default()
     };
     let chain = ChainRef {
         id: ChainId(1),
@@ -112,7 +112,7 @@ fn no_bar_applies_to_a_validator_or_a_drafted_node() {
         QuorumRule::Byzantine,
     );
     let drafted = [drafted];
-    let barred = registered.barred.iter().filter(|key| {
+    let barred = registered.barred_keys.iter().filter(|key| {
         is_barred(
             key,
             &validators,
@@ -128,9 +128,9 @@ fn no_bar_applies_to_a_validator_or_a_drafted_node() {
 fn only_unneeded_peers_without_address_hints_are_optional() {
     let [member, heard, replaced] = [1, 2, 3].map(|byte| PublicKey([byte; 32]));
     let admitted = Addresses::from([member, heard, replaced].map(|key| (key, Vec::new())));
-    let registered = Registered {
-        hints: Addresses::from([(heard, Vec::new())]),
-        ..Registered::default()
+    let registered = RegisteredPeers {
+        address_hints: Addresses::from([(heard, Vec::new())]),
+        ..RegisteredPeers::default()
     };
     let found = optional_peers(&admitted, &BTreeSet::from([member]), &registered);
     assert_eq!(found, BTreeSet::from([replaced]));

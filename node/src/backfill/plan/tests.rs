@@ -45,7 +45,7 @@ fn offer(name: u8, first: u64) -> SourceWithBlocks {
 
 /// A backfill against sources whose answers a function decides, on a clock that advances 100 ms a round.
 struct Run {
-    planner: Planner,
+    planner: BackfillPlanner,
     top: u64,
     now: Instant,
     /// The chunks that were added: source, heights, and whether they needed their receipts.
@@ -57,10 +57,10 @@ impl Run {
     fn of(
         top: u64,
         offers: &[SourceWithBlocks],
-        answer: impl Fn(&Chunk) -> Result<usize, FetchFailure>,
+        answer: impl Fn(&BackfillChunk) -> Result<usize, FetchFailure>,
     ) -> Self {
         let mut run = Self {
-            planner: Planner::new(0, None),
+            planner: BackfillPlanner::new(0, None),
             top,
             now: Instant::now(),
             added: Vec::new(),
@@ -76,7 +76,7 @@ impl Run {
     fn round(
         &mut self,
         offers: &[SourceWithBlocks],
-        answer: &impl Fn(&Chunk) -> Result<usize, FetchFailure>,
+        answer: &impl Fn(&BackfillChunk) -> Result<usize, FetchFailure>,
     ) {
         (self.now, self.rounds) = (self.now + Duration::from_millis(100), self.rounds + 1);
         for chunk in self
@@ -141,7 +141,7 @@ fn chunks_grow_again_after_a_stretch_of_large_blocks() {
 }
 
 #[test]
-fn peers_share_the_work_and_stored_history_gives_only_the_rest() {
+fn peers_share_the_backfill_and_stored_history_supplies_only_blocks_they_lack() {
     let offers = [
         offer(100, 1),
         offer(1, 20_001),
@@ -159,7 +159,7 @@ fn peers_share_the_work_and_stored_history_gives_only_the_rest() {
 }
 
 #[test]
-fn a_source_that_lies_or_stalls_delays_little() {
+fn a_source_that_sends_wrong_blocks_or_stalls_barely_delays_the_backfill() {
     for miss in [FetchFailure::WrongBlock, FetchFailure::NoAnswer] {
         let run = Run::of(50_000, &[offer(1, 1), offer(2, 1)], |chunk| {
             if chunk.source.to_string() == "1" {
@@ -175,7 +175,7 @@ fn a_source_that_lies_or_stalls_delays_little() {
 /// Plans a round up to `top`, in which each source takes the seconds that `seconds_of` gives for its
 /// name. Returns the names of the sources that were asked.
 fn timed_round(
-    planner: &mut Planner,
+    planner: &mut BackfillPlanner,
     offers: &[SourceWithBlocks],
     top: u64,
     now: Instant,
@@ -197,7 +197,7 @@ fn timed_round(
 fn a_slow_source_is_skipped_for_a_while_unless_no_other_has_the_blocks() {
     let offers = [offer(1, 1), offer(2, 5_000), offer(3, 5_000)];
     let seconds_of = |name: &str| if name == "1" { 40 } else { 1 };
-    let mut planner = Planner::new(0, None);
+    let mut planner = BackfillPlanner::new(0, None);
     let mut round = |top, now| timed_round(&mut planner, &offers, top, now, seconds_of);
     let start = Instant::now();
 
@@ -211,7 +211,7 @@ fn a_slow_source_is_skipped_for_a_while_unless_no_other_has_the_blocks() {
 #[test]
 fn no_source_is_passed_over_if_all_are_equally_slow() {
     let offers = [offer(1, 1), offer(2, 1)];
-    let mut planner = Planner::new(0, None);
+    let mut planner = BackfillPlanner::new(0, None);
     for _ in 0..2 {
         let asked = timed_round(&mut planner, &offers, 9_000, Instant::now(), |_| 40);
         assert_eq!(asked, ["1", "2"]);
@@ -267,14 +267,14 @@ fn blocks_come_without_receipts_only_after_every_source_lacked_them_for_a_while(
 }
 
 #[test]
-fn a_rate_and_a_busy_chain_shrink_a_round() {
-    let planner = Planner::new(0, None);
+fn a_rate_limit_or_a_busy_chain_reduces_the_blocks_fetched_per_round() {
+    let planner = BackfillPlanner::new(0, None);
     assert_eq!(
         planner.round_blocks(ChainLoad::Idle),
         BUSY_DIVISOR * planner.round_blocks(ChainLoad::Busy)
     );
     assert_eq!(
-        Planner::new(0, NonZeroU32::new(7)).round_blocks(ChainLoad::Idle),
+        BackfillPlanner::new(0, NonZeroU32::new(7)).round_blocks(ChainLoad::Idle),
         7
     );
 }

@@ -7,7 +7,7 @@ fn at(ms: u64) -> Duration {
 }
 
 /// Records these heads, and returns the primary.
-fn step(roster: &mut Roster, ms: u64, own: u64, heads: &[Option<u64>]) -> usize {
+fn step(roster: &mut UpstreamRoster, ms: u64, own: u64, heads: &[Option<u64>]) -> usize {
     for (index, head) in heads.iter().enumerate() {
         roster.record_head(
             index,
@@ -20,8 +20,8 @@ fn step(roster: &mut Roster, ms: u64, own: u64, heads: &[Option<u64>]) -> usize 
 }
 
 #[test]
-fn a_failed_primary_is_replaced_at_once_and_returns_when_it_is_steady() {
-    let mut roster = Roster::new(3);
+fn a_failed_primary_upstream_is_replaced_at_once_and_restored_once_it_is_stable() {
+    let mut roster = UpstreamRoster::new(3);
     for (ms, first, expected) in [
         (0, Some(5), 0),
         (1_000, None, 1),
@@ -39,7 +39,7 @@ fn a_failed_primary_is_replaced_at_once_and_returns_when_it_is_steady() {
 
 #[test]
 fn the_first_upstream_gets_a_grace_period_for_its_first_answer() {
-    let mut roster = Roster::new(2);
+    let mut roster = UpstreamRoster::new(2);
     for (ms, expected) in [(10, None), (1_500, Some(1))] {
         roster.record_head(1, Ok(Height(5)), at(ms));
         assert_eq!(roster.review(Height(5), at(ms)), expected);
@@ -48,7 +48,7 @@ fn the_first_upstream_gets_a_grace_period_for_its_first_answer() {
 
 #[test]
 fn only_verified_blocks_show_that_a_primary_has_stalled() {
-    let mut roster = Roster::new(2);
+    let mut roster = UpstreamRoster::new(2);
     // A claim alone moves nothing.
     assert_eq!(step(&mut roster, 0, 5, &[Some(5), Some(900)]), 0);
     assert_eq!(step(&mut roster, 9_000, 5, &[Some(5), Some(900)]), 0);
@@ -70,7 +70,7 @@ fn only_verified_blocks_show_that_a_primary_has_stalled() {
 
 #[test]
 fn a_primary_that_only_claims_a_great_height_is_replaced() {
-    let mut roster = Roster::new(2);
+    let mut roster = UpstreamRoster::new(2);
     // While both are far ahead, this node is just behind.
     assert_eq!(step(&mut roster, 0, 5, &[Some(9_000), Some(900)]), 0);
     assert_eq!(step(&mut roster, 9_000, 6, &[Some(9_000), Some(900)]), 0);
@@ -81,8 +81,8 @@ fn a_primary_that_only_claims_a_great_height_is_replaced() {
 }
 
 #[test]
-fn a_liar_is_banned_for_longer_each_time_and_does_not_return_as_the_primary() {
-    let (mut roster, mut now, mut bans) = (Roster::new(2), 0, Vec::new());
+fn an_upstream_that_sends_invalid_data_gets_growing_bans_and_is_only_a_last_resort() {
+    let (mut roster, mut now, mut bans) = (UpstreamRoster::new(2), 0, Vec::new());
     for _ in 0..8 {
         for _ in 0..3 {
             roster.strike(0, UpstreamFailure::Invalid, at(now));
@@ -119,7 +119,7 @@ proptest! {
         honest in 0..4usize,
         phases in prop::collection::vec((prop::array::uniform4(conduct()), 1..80u64), 1..20),
     ) {
-        let (mut roster, mut heads, mut round) = (Roster::new(4), [0; 4], 0);
+        let (mut roster, mut heads, mut round) = (UpstreamRoster::new(4), [0; 4], 0);
         for (mut conducts, rounds) in phases {
             conducts[honest] = Conduct::Serves;
             for _ in 0..rounds {

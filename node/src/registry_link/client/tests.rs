@@ -240,7 +240,7 @@ fn context() -> DirectiveContext {
         genesis_hash: Hash([7; 32]),
     };
     DirectiveContext {
-        key: me().public(),
+        own_key: me().public(),
         authority: ObeyedAuthority::new(
             chain,
             authorities,
@@ -271,7 +271,7 @@ fn request() -> RegisterRequest {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn it_registers_until_the_genesis_is_known() {
+async fn a_node_repeats_its_registration_until_the_registry_has_the_genesis() {
     let (fake, client, _dir) = start().await;
     assert!(client.genesis().await.unwrap().is_none());
     let mut messages = Vec::new();
@@ -295,11 +295,11 @@ async fn a_forgotten_node_registers_again_and_its_heartbeats_go_on() {
     let shutdown = CancellationToken::new();
     let label = watch::Sender::new(NodeId::numbered(9));
     let known_as = label.subscribe();
-    let presence = Presence {
+    let presence = RegistryPresence {
         client,
         authority: None,
-        request,
-        heartbeat: |seq| Heartbeat {
+        make_register_request: request,
+        make_heartbeat: |seq| Heartbeat {
             node_id: NodeId::numbered(1),
             incarnation: 1,
             sequence_number: seq,
@@ -341,7 +341,7 @@ async fn a_forgotten_node_registers_again_and_its_heartbeats_go_on() {
             equivocation_evidence: Vec::new(),
         },
         updates,
-        interval: Some(Duration::from_millis(20)),
+        heartbeat_interval: Some(Duration::from_millis(20)),
         label,
         heartbeat_trigger: Arc::default(),
         is_admitted: admitted,
@@ -376,11 +376,11 @@ async fn a_trigger_sends_a_heartbeat_ahead_of_schedule() {
     let (updates, _heard) = mpsc::channel(16);
     let shutdown = CancellationToken::new();
     let prompt = Arc::new(tokio::sync::Notify::new());
-    let presence = Presence {
+    let presence = RegistryPresence {
         client,
         authority: None,
-        request,
-        heartbeat: |seq| Heartbeat {
+        make_register_request: request,
+        make_heartbeat: |seq| Heartbeat {
             node_id: NodeId::numbered(1),
             incarnation: 1,
             sequence_number: seq,
@@ -422,7 +422,7 @@ async fn a_trigger_sends_a_heartbeat_ahead_of_schedule() {
             equivocation_evidence: Vec::new(),
         },
         updates,
-        interval: Some(Duration::from_secs(3_600)),
+        heartbeat_interval: Some(Duration::from_secs(3_600)),
         label: watch::Sender::new(NodeId::numbered(1)),
         heartbeat_trigger: Arc::clone(&prompt),
         is_admitted: watch::Sender::new(false),
@@ -456,7 +456,7 @@ async fn only_valid_directives_are_delivered_once_each_after_their_number_is_sto
     let persist = {
         let stored = stored.clone();
         move |last: LastDirective| {
-            stored.lock().push(last.number);
+            stored.lock().push(last.sequence_number);
             Ok(())
         }
     };
@@ -496,7 +496,7 @@ async fn an_absent_registry_is_unreachable_and_an_invalid_url_is_rejected() {
     let client = RegistryClient::new(&url, me(), None).unwrap();
     let error = client.discover().await.unwrap_err();
     assert!(
-        matches!(error, CallError::Unreachable { .. }) && error.retryable(),
+        matches!(error, RegistryCallError::Unreachable { .. }) && error.retryable(),
         "{error}"
     );
     for bad in ["", "registry:9090", "ftp://x"] {
@@ -505,7 +505,7 @@ async fn an_absent_registry_is_unreachable_and_an_invalid_url_is_rejected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_control_stream_follows_other_calls_away_from_a_paused_replica() {
+async fn the_control_stream_leaves_a_hung_registry_replica_when_another_call_fails_over() {
     // Its stream has keep-alives and never ends, so only the switch can close it. Other calls hang.
     let (opened, mut is_open) = watch::channel(false);
     let stream = async move || {
@@ -536,19 +536,19 @@ async fn the_control_stream_follows_other_calls_away_from_a_paused_replica() {
 
     // The registry refuses the first registration, having checked its signature and token.
     let error = client.register(&request()).await.unwrap_err();
-    assert!(matches!(error, CallError::Refused(_)), "{error}");
+    assert!(matches!(error, RegistryCallError::Refused(_)), "{error}");
     assert_eq!(fake.0.lock().registrations, 1);
     let order = tokio::time::timeout(DEADLINE, heard.recv()).await.unwrap();
     assert_eq!(order.unwrap().sequence_number, 11);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_drain_is_not_repeated_at_another_replica() {
+async fn a_drain_request_is_not_retried_at_another_registry_replica() {
     let standby = Router::new().fallback(async || StatusCode::SERVICE_UNAVAILABLE);
     let (_fake, client, _dir) = start_behind(&serve(standby).await).await;
     // The second replica would respond with 404.
     let error = client.drain(&NodeId::numbered(1)).await.unwrap_err();
-    let is_first = matches!(&error, CallError::Refused(problem) if problem.status == 503);
+    let is_first = matches!(&error, RegistryCallError::Refused(problem) if problem.status == 503);
     assert!(is_first, "{error}");
 }
 
@@ -596,7 +596,7 @@ async fn refusing(status: u16, routes: Router) -> RegistryClient {
     RegistryClient::new(&urls, me(), None).unwrap()
 }
 
-async fn clearance(client: &RegistryClient) -> Clearance {
+async fn clearance(client: &RegistryClient) -> StartupClearance {
     let authority = context().authority;
     let request = request_in_epoch_3();
     let shutdown = CancellationToken::new();
@@ -608,24 +608,28 @@ async fn clearance(client: &RegistryClient) -> Clearance {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_refused_at_its_start_gets_the_proofs() {
+async fn a_node_refused_by_the_registry_at_startup_still_gets_proofs_of_chain_progress() {
     for status in REFUSALS {
         let client = refusing(status, Router::new()).await;
-        assert_eq!(clearance(&client).await.proofs, proofs(), "{status}");
+        assert_eq!(
+            clearance(&client).await.frontier_proofs,
+            proofs(),
+            "{status}"
+        );
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_starts_beside_a_refusing_registry_of_an_earlier_release() {
+async fn a_node_refused_by_a_registry_of_an_earlier_release_still_starts() {
     let barred = async || problem_of(StatusCode::FORBIDDEN, "about:blank");
     let url = serve(Router::new().route("/register", post(barred))).await;
 
     let cleared = clearance(&RegistryClient::new(&url, me(), None).unwrap()).await;
-    assert!(cleared.proofs.is_empty() && !cleared.is_held);
+    assert!(cleared.frontier_proofs.is_empty() && !cleared.is_held_from_voting);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_refused_while_it_runs_gets_the_proofs() {
+async fn a_running_node_refused_by_the_registry_still_gets_proofs_of_chain_progress() {
     let welcome = async || {
         Json(serde_json::json!({
             "node_id": "node1", "role": Role::Validator, "message": "welcome",
@@ -645,13 +649,13 @@ async fn a_node_that_is_refused_while_it_runs_gets_the_proofs() {
     for routes in [refuses_all, refuses_heartbeats] {
         for status in REFUSALS {
             let (updates, mut heard) = mpsc::channel(16);
-            let presence = Presence {
+            let presence = RegistryPresence {
                 client: refusing(status, routes.clone()).await,
                 authority: None,
-                request: request_in_epoch_3,
-                heartbeat,
+                make_register_request: request_in_epoch_3,
+                make_heartbeat: heartbeat,
                 updates,
-                interval: None,
+                heartbeat_interval: None,
                 label: watch::Sender::new(NodeId::numbered(1)),
                 heartbeat_trigger: Arc::default(),
                 is_admitted: watch::Sender::new(false),

@@ -49,7 +49,7 @@ impl Directory {
             genesis_hash: Hash([7; 32]),
         };
         DirectiveContext {
-            key: self.data.key().public(),
+            own_key: self.data.key().public(),
             authority: ObeyedAuthority::new(
                 chain,
                 authorities,
@@ -70,20 +70,20 @@ impl Directory {
     }
 
     fn kept(&self) -> Addresses {
-        self.open().subscribe().borrow().admitted.clone()
+        self.open().subscribe().borrow().admitted_peers.clone()
     }
 }
 
 #[test]
-fn the_newest_list_replaces_the_one_before_it_and_outlives_the_process() {
+fn the_newest_signed_peer_list_replaces_the_previous_one_and_is_persisted() {
     let directory = Directory::new();
     let list = directory.open();
     let mut shown = list.subscribe();
-    assert_eq!(*shown.borrow(), Registered::default());
+    assert_eq!(*shown.borrow(), RegisteredPeers::default());
     let both = [entry(1, &[1]), entry(2, &[2])];
     list.admit(&directory.signed(1, both.to_vec())).unwrap();
     assert!(shown.has_changed().unwrap());
-    assert_eq!(shown.borrow_and_update().admitted, of(&both));
+    assert_eq!(shown.borrow_and_update().admitted_peers, of(&both));
     assert_eq!(directory.kept(), of(&both));
     // The same list again, as at the opening of a stream.
     list.admit(&directory.signed(2, both.to_vec())).unwrap();
@@ -91,7 +91,7 @@ fn the_newest_list_replaces_the_one_before_it_and_outlives_the_process() {
     // Node 1 was revoked, node 2 has moved.
     let moved = [entry(2, &[9])];
     list.admit(&directory.signed(3, moved.to_vec())).unwrap();
-    assert_eq!(shown.borrow_and_update().admitted, of(&moved));
+    assert_eq!(shown.borrow_and_update().admitted_peers, of(&moved));
     assert_eq!(directory.kept(), of(&moved));
     // Directives about other matters do not change the peers.
     let to = directory.data.key().public();
@@ -102,7 +102,7 @@ fn the_newest_list_replaces_the_one_before_it_and_outlives_the_process() {
 }
 
 #[test]
-fn a_kept_list_counts_only_where_the_authority_signed_it_for_this_node() {
+fn a_stored_peer_list_is_used_only_if_the_registry_signed_it_for_this_node() {
     let peers = || Directive::Peers {
         peers: vec![entry(1, &[1])],
     };
@@ -161,7 +161,7 @@ fn a_kept_list_counts_only_where_the_authority_signed_it_for_this_node() {
     assert_eq!(directory.kept(), of(&[entry(1, &[1])]));
     // Without a registry nothing would replace it.
     let alone = PeerList::open(Arc::clone(&directory.data), None);
-    assert_eq!(*alone.subscribe().borrow(), Registered::default());
+    assert_eq!(*alone.subscribe().borrow(), RegisteredPeers::default());
     // A damaged file is no reason not to start.
     let path = directory.data.path().join("records").join(PEERS_RECORD);
     let mut bytes = std::fs::read(&path).unwrap();
@@ -176,7 +176,7 @@ fn signed_lists_are_bounded() {
     let list = directory.open();
     let admitted = |peers: Vec<PeerEntry>, number| {
         list.admit(&directory.signed(number, peers)).unwrap();
-        list.subscribe().borrow().admitted.clone()
+        list.subscribe().borrow().admitted_peers.clone()
     };
     let many = |n: usize| -> Vec<PeerEntry> {
         let entry = |i: usize| {
@@ -204,7 +204,7 @@ fn signed_lists_are_bounded() {
 }
 
 #[test]
-fn hints_are_addresses_of_the_newest_answer_and_bounded() {
+fn peer_address_hints_are_validated_bounded_and_replaced_by_each_registry_response() {
     let directory = Directory::new();
     let list = directory.open();
     let mut shown = list.subscribe();
@@ -220,12 +220,15 @@ fn hints_are_addresses_of_the_newest_answer_and_bounded() {
     );
     list.hint(&[wide]);
     let expected = of(&[entry(1, &[1, 2])]);
-    assert_eq!(shown.borrow_and_update().hints, expected);
-    assert_eq!(shown.borrow().admitted, Addresses::new());
+    assert_eq!(shown.borrow_and_update().address_hints, expected);
+    assert_eq!(shown.borrow().admitted_peers, Addresses::new());
     list.hint(&[entry(1, &[1, 2])]);
     assert!(!shown.has_changed().unwrap(), "nothing was new");
     let many = vec![entry(3, &[1]); MAX_LISTED_PEERS];
     list.hint(&[many, vec![entry(4, &[1])]].concat());
-    assert_eq!(shown.borrow_and_update().hints, of(&[entry(3, &[1])]));
+    assert_eq!(
+        shown.borrow_and_update().address_hints,
+        of(&[entry(3, &[1])])
+    );
     assert_eq!(directory.kept(), Addresses::new(), "hints are not kept");
 }

@@ -19,23 +19,23 @@ const MAX_SPOOL_MEMORY_BYTES: usize = 128 << 20;
 /// A view of a file that takes writes without changing the file. Nothing else may write to the file
 /// while the view is open.
 #[derive(Debug)]
-pub(crate) struct Overlay(Mutex<Pages>);
+pub(crate) struct CopyOnWriteFile(Mutex<CopyOnWritePages>);
 
 #[derive(Debug)]
-struct Pages {
+struct CopyOnWritePages {
     /// `None` if the file does not exist.
-    file: Option<File>,
+    original_file: Option<File>,
     /// How many bytes at the start of the file no truncation has hidden.
     visible_file_bytes: u64,
     /// The length of the view, after all writes and truncations.
     len: u64,
-    /// Offset in `spool` of each written page, by the page's number.
-    spool_offsets: BTreeMap<u64, u64>,
+    /// Offset in `written_pages` of each written page, by the page's number.
+    written_page_offsets: BTreeMap<u64, u64>,
     /// The copies of the written pages.
-    spool: SpooledTempFile,
+    written_pages: SpooledTempFile,
 }
 
-impl Overlay {
+impl CopyOnWriteFile {
     /// Opens a file; a missing one reads as empty.
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         let (len, file) = match File::open(path) {
@@ -44,16 +44,16 @@ impl Overlay {
             Err(error) => return Err(error),
         };
 
-        Ok(Self(Mutex::new(Pages {
-            file,
+        Ok(Self(Mutex::new(CopyOnWritePages {
+            original_file: file,
             visible_file_bytes: len,
             len,
-            spool_offsets: BTreeMap::new(),
-            spool: SpooledTempFile::new(MAX_SPOOL_MEMORY_BYTES),
+            written_page_offsets: BTreeMap::new(),
+            written_pages: SpooledTempFile::new(MAX_SPOOL_MEMORY_BYTES),
         })))
     }
 
-    fn pages(&self) -> MutexGuard<'_, Pages> {
+    fn pages(&self) -> MutexGuard<'_, CopyOnWritePages> {
         self.0.lock()
     }
 
@@ -67,7 +67,7 @@ impl Overlay {
             // The truncated bytes must read as zeros if the file grows again.
             pages.write(&vec![0; rest_of_page(len)], len)?;
             pages
-                .spool_offsets
+                .written_page_offsets
                 .retain(|page, _| *page <= len / PAGE_BYTES);
             pages.visible_file_bytes = pages.visible_file_bytes.min(len);
         }
@@ -76,7 +76,7 @@ impl Overlay {
     }
 }
 
-impl FileExt for Overlay {
+impl FileExt for CopyOnWriteFile {
     fn read_at(&self, out: &mut [u8], offset: u64) -> io::Result<usize> {
         let mut pages = self.pages();
         let total_bytes = pages.len.saturating_sub(offset).min(out.len() as u64) as usize;
@@ -102,13 +102,13 @@ impl FileExt for Overlay {
     }
 }
 
-impl Pages {
+impl CopyOnWritePages {
     /// Reads within one page.
     fn read(&mut self, out: &mut [u8], offset: u64) -> io::Result<()> {
-        if let Some(start) = self.spool_offsets.get(&(offset / PAGE_BYTES)) {
-            self.spool
+        if let Some(start) = self.written_page_offsets.get(&(offset / PAGE_BYTES)) {
+            self.written_pages
                 .seek(SeekFrom::Start(start + offset % PAGE_BYTES))?;
-            return self.spool.read_exact(out);
+            return self.written_pages.read_exact(out);
         }
 
         // The page is unchanged: read the visible part from the file, and fill the rest with zeros.
@@ -118,7 +118,7 @@ impl Pages {
             .min(out.len() as u64);
         let (from_file, beyond_file) = out.split_at_mut(visible_bytes as usize);
         beyond_file.fill(0);
-        match &self.file {
+        match &self.original_file {
             Some(file) => file.read_exact_at(from_file, offset),
             None => Ok(()),
         }
@@ -129,17 +129,17 @@ impl Pages {
         let page_number = offset / PAGE_BYTES;
 
         // The first write to a page copies the whole page to the spool.
-        if !self.spool_offsets.contains_key(&page_number) {
+        if !self.written_page_offsets.contains_key(&page_number) {
             let mut page = [0; PAGE_BYTES as usize];
             self.read(&mut page, page_number * PAGE_BYTES)?;
-            let start = self.spool.seek(SeekFrom::End(0))?;
-            self.spool.write_all(&page)?;
-            self.spool_offsets.insert(page_number, start);
+            let start = self.written_pages.seek(SeekFrom::End(0))?;
+            self.written_pages.write_all(&page)?;
+            self.written_page_offsets.insert(page_number, start);
         }
 
-        let spool_offset = self.spool_offsets[&page_number] + offset % PAGE_BYTES;
-        self.spool.seek(SeekFrom::Start(spool_offset))?;
-        self.spool.write_all(data)
+        let spool_offset = self.written_page_offsets[&page_number] + offset % PAGE_BYTES;
+        self.written_pages.seek(SeekFrom::Start(spool_offset))?;
+        self.written_pages.write_all(data)
     }
 }
 

@@ -6,7 +6,7 @@ use super::*;
 
 proptest! {
     #[test]
-    fn an_overlay_reads_like_a_file_and_leaves_the_disk_unchanged(
+    fn a_file_opened_read_only_reads_back_its_writes_and_leaves_the_disk_unchanged(
         initial in option::of(0..20_000_usize),
         steps in vec((0..20_000_u64, option::of(1..9_000_usize)), 1..12),
     ) {
@@ -17,8 +17,8 @@ proptest! {
             fs::write(&kept, bytes).unwrap();
             fs::write(&changed, bytes).unwrap();
         }
-        let overlay = Access::ReadOnly.open(&kept).unwrap();
-        let direct = Access::ReadWrite.open(&changed).unwrap();
+        let overlay = DiskAccess::ReadOnly.open(&kept).unwrap();
+        let direct = DiskAccess::ReadWrite.open(&changed).unwrap();
         for (byte, (offset, written)) in (1..).zip(steps) {
             for file in [&overlay, &direct] {
                 match written {

@@ -14,7 +14,7 @@ use alloy_primitives::{hex, keccak256};
 use alloy_rlp::Header as RlpHeader;
 use lz4_flex::block::{compress_with_dict, decompress_into_with_dict};
 
-use super::{MAX_BLOCK_RECORD_BYTES, PREFIX_BYTES, RecordFault};
+use super::{BlockRecordFault, MAX_BLOCK_RECORD_BYTES, PREFIX_BYTES};
 
 pub(super) const VERSION: u8 = 3;
 /// The size of version and height, which stay uncompressed at the start of both forms.
@@ -63,14 +63,14 @@ pub(super) fn compress(record: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// Returns the record of version 2 that [`compress`] was given.
-pub(super) fn decompress(stored: &[u8]) -> Result<Vec<u8>, RecordFault> {
+pub(super) fn decompress(stored: &[u8]) -> Result<Vec<u8>, BlockRecordFault> {
     let (plain_prefix, rest) = stored
         .split_at_checked(PLAIN_PREFIX_BYTES)
-        .ok_or(RecordFault::Short)?;
-    let (length, lz4_block) = rest.split_first_chunk().ok_or(RecordFault::Short)?;
+        .ok_or(BlockRecordFault::Short)?;
+    let (length, lz4_block) = rest.split_first_chunk().ok_or(BlockRecordFault::Short)?;
     let length = u32::from_le_bytes(*length) as usize;
     if !is_in_bounds(length, lz4_block) {
-        return Err(RecordFault::Compression);
+        return Err(BlockRecordFault::Compression);
     }
 
     let mut record = vec![0; PLAIN_PREFIX_BYTES + length];
@@ -79,7 +79,7 @@ pub(super) fn decompress(stored: &[u8]) -> Result<Vec<u8>, RecordFault> {
     let written =
         decompress_into_with_dict(lz4_block, &mut record[PLAIN_PREFIX_BYTES..], DICTIONARY);
     if written.ok() != Some(length) {
-        return Err(RecordFault::Compression);
+        return Err(BlockRecordFault::Compression);
     }
 
     toggle_block_hash(&mut record);

@@ -9,7 +9,7 @@
 
 use axolotl_common::Height;
 
-use crate::record_log::{Item, LogError, LogReader, RecordLog};
+use crate::record_log::{LogScanItem, RecordLog, RecordLogError, RecordLogReader};
 
 /// The first byte of a record of failures. A block's record has its version there.
 const TAG: u8 = 128;
@@ -24,7 +24,7 @@ pub(super) fn append(
     log: &mut RecordLog,
     height: Height,
     encoded: Option<&[u8]>,
-) -> Result<(), LogError> {
+) -> Result<(), RecordLogError> {
     if let Some(encoded) = encoded {
         log.append(&[&[TAG], &height.0.to_le_bytes(), encoded])?;
     }
@@ -34,14 +34,14 @@ pub(super) fn append(
 /// Reads the failures of the block whose record is at `position`. Returns `None` if they are
 /// damaged, too, because the block is complete without them.
 pub(super) fn read(
-    reader: &LogReader,
+    reader: &RecordLogReader,
     height: Height,
     position: u64,
-) -> Result<Option<Vec<u8>>, LogError> {
+) -> Result<Option<Vec<u8>>, RecordLogError> {
     let mut records = reader.records(position);
     // Skip the record of the block itself.
     records.next().transpose()?;
-    let Some(Item::Record(next)) = records.next().transpose()? else {
+    let Some(LogScanItem::Record(next)) = records.next().transpose()? else {
         return Ok(None);
     };
 

@@ -9,7 +9,7 @@ use std::{
 use axolotl_common::{BlockRanges, Height, Origin};
 use axolotl_files::{At, FileError, sync_dir};
 
-use crate::access::{Access, DataFile};
+use crate::access::{DataFile, DiskAccess};
 
 const INDEX_MAGIC: [u8; 8] = *b"AXHEIGH1";
 const INDEX_HEADER_BYTES: u64 = 8;
@@ -26,11 +26,11 @@ pub(super) struct HeightIndex {
     path: PathBuf,
     origin: Origin,
     /// The highest height with an entry, or the origin if the index is empty.
-    top: AtomicU64,
+    highest_height: AtomicU64,
 }
 
 impl HeightIndex {
-    pub(super) fn open(path: &Path, origin: Origin, access: Access) -> Result<Self, FileError> {
+    pub(super) fn open(path: &Path, origin: Origin, access: DiskAccess) -> Result<Self, FileError> {
         let is_new_file = !path.exists();
         let file = access.open(path).at("open", path)?;
         let length = file.len().at("stat", path)?;
@@ -45,7 +45,7 @@ impl HeightIndex {
             file.write_all_at(&INDEX_MAGIC, 0).at("write", path)?;
         }
         if is_new_file && let Some(dir) = path.parent() {
-            access.change(|| sync_dir(dir))?;
+            access.if_writable(|| sync_dir(dir))?;
         }
 
         let entries = if has_valid_header {
@@ -57,12 +57,12 @@ impl HeightIndex {
             file,
             path: path.to_owned(),
             origin,
-            top: AtomicU64::new(origin.height().0 + entries),
+            highest_height: AtomicU64::new(origin.height().0 + entries),
         })
     }
 
     pub(super) fn top(&self) -> Height {
-        Height(self.top.load(Ordering::Acquire))
+        Height(self.highest_height.load(Ordering::Acquire))
     }
 
     /// Returns whether the index has an entry for this height, even an empty one.
@@ -126,7 +126,7 @@ impl HeightIndex {
         self.file
             .write_all_at(&position.to_le_bytes(), self.offset(height))
             .at("write", &self.path)?;
-        self.top.fetch_max(height.0, Ordering::AcqRel);
+        self.highest_height.fetch_max(height.0, Ordering::AcqRel);
         Ok(())
     }
 
@@ -136,7 +136,7 @@ impl HeightIndex {
             self.file
                 .set_len(self.offset(top.next()))
                 .at("cut", &self.path)?;
-            self.top.store(top.0, Ordering::Release);
+            self.highest_height.store(top.0, Ordering::Release);
         }
         Ok(())
     }

@@ -12,11 +12,11 @@
 use std::path::{Path, PathBuf};
 
 use axolotl_common::{BlockRanges, Height};
-use axolotl_files::{FileError, read_if_there, write_atomic};
+use axolotl_files::{FileError, read_if_exists, write_atomic};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::Access;
+use crate::DiskAccess;
 
 const FILES: [&str; 2] = ["marks.json", "marks.copy"];
 const MAX_FILE_BYTES: u64 = 64 << 10;
@@ -34,7 +34,7 @@ impl Stored {
     /// Reads one file of a log that ends at `top`. If it is damaged, every certificate counts as
     /// unverified.
     fn read(path: &Path, top: Height) -> Result<Self, FileError> {
-        let Some(bytes) = read_if_there(path, MAX_FILE_BYTES)? else {
+        let Some(bytes) = read_if_exists(path, MAX_FILE_BYTES)? else {
             return Ok(Self::default());
         };
 
@@ -50,18 +50,18 @@ impl Stored {
 
 /// The marks of one block log. Every change is durable when it returns.
 #[derive(Debug)]
-pub struct Marks {
-    paths: [PathBuf; 2],
-    access: Access,
+pub struct MissingDataMarks {
+    copy_paths: [PathBuf; 2],
+    access: DiskAccess,
     stored: Mutex<Stored>,
     /// Held during a change, so that readers of `stored` never wait for the disk.
     write_lock: Mutex<()>,
 }
 
-impl Marks {
+impl MissingDataMarks {
     /// Reads the marks of a log that ends at `top`, and writes both files again if they differ. If
     /// both are damaged, the scrub finds the blocks without receipts again.
-    pub(super) fn open(dir: &Path, access: Access, top: Height) -> Result<Self, FileError> {
+    pub(super) fn open(dir: &Path, access: DiskAccess, top: Height) -> Result<Self, FileError> {
         let paths = FILES.map(|name| dir.join(name));
         let first = Stored::read(&paths[0], top)?;
         let copy = Stored::read(&paths[1], top)?;
@@ -72,7 +72,7 @@ impl Marks {
             without_receipts: without_receipts.coarsened(MAX_RANGES),
         };
         let marks = Self {
-            paths,
+            copy_paths: paths,
             access,
             stored: Mutex::new(merged.clone()),
             write_lock: Mutex::default(),
@@ -151,8 +151,8 @@ impl Marks {
 
     fn write(&self, stored: &Stored) -> Result<(), FileError> {
         let json = serde_json::to_vec(stored).expect("numbers can be serialised");
-        for path in &self.paths {
-            self.access.change(|| write_atomic(path, &json))?;
+        for path in &self.copy_paths {
+            self.access.if_writable(|| write_atomic(path, &json))?;
         }
         Ok(())
     }

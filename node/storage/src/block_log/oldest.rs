@@ -14,27 +14,27 @@ use std::{
 };
 
 use axolotl_common::Height;
-use axolotl_files::{FileError, read_if_there, write_atomic};
+use axolotl_files::{FileError, read_if_exists, write_atomic};
 
-use crate::Access;
+use crate::DiskAccess;
 
 const FILES: [&str; 2] = ["oldest", "oldest.copy"];
 const MAX_FILE_BYTES: u64 = 32;
 
 /// The oldest height, in memory and in its two files.
 #[derive(Debug)]
-pub(super) struct OldestHeight {
-    paths: [PathBuf; 2],
-    access: Access,
+pub(super) struct OldestBlockHeight {
+    copy_paths: [PathBuf; 2],
+    access: DiskAccess,
     height: AtomicU64,
 }
 
-impl OldestHeight {
+impl OldestBlockHeight {
     /// Returns the height that is stored in a directory, unless a file is missing or damaged, or
     /// the two differ.
     pub(super) fn stored(dir: &Path) -> Option<Height> {
         let [first, copy] = FILES.map(|name| {
-            let bytes = read_if_there(&dir.join(name), MAX_FILE_BYTES).ok()??;
+            let bytes = read_if_exists(&dir.join(name), MAX_FILE_BYTES).ok()??;
             std::str::from_utf8(&bytes).ok()?.parse().ok()
         });
 
@@ -42,9 +42,9 @@ impl OldestHeight {
     }
 
     /// Creates the value in memory, without writing the files.
-    pub(super) fn new(dir: &Path, access: Access, height: Height) -> Self {
+    pub(super) fn new(dir: &Path, access: DiskAccess, height: Height) -> Self {
         Self {
-            paths: FILES.map(|name| dir.join(name)),
+            copy_paths: FILES.map(|name| dir.join(name)),
             access,
             height: AtomicU64::new(height.0),
         }
@@ -57,8 +57,9 @@ impl OldestHeight {
     /// Stores a new height, which is durable when this returns.
     pub(super) fn set(&self, height: Height) -> Result<(), FileError> {
         let text = height.0.to_string();
-        for path in &self.paths {
-            self.access.change(|| write_atomic(path, text.as_bytes()))?;
+        for path in &self.copy_paths {
+            self.access
+                .if_writable(|| write_atomic(path, text.as_bytes()))?;
         }
 
         self.height.store(height.0, Ordering::Release);

@@ -5,9 +5,9 @@ use axolotl_common::{CommitCertificate, Epoch, Hash, Round};
 
 use super::*;
 
-const SMALL: LogOptions = LogOptions {
-    access: Access::ReadWrite,
-    segment_bytes: 4 << 10,
+const SMALL: RecordLogOptions = RecordLogOptions {
+    access: DiskAccess::ReadWrite,
+    max_segment_bytes: 4 << 10,
     max_record_bytes: 2 << 10,
 };
 
@@ -35,9 +35,9 @@ fn receipt(height: u64) -> Receipt {
 }
 
 fn append(log: &BlockLog, height: u64, receipts: bool) {
-    log.append(&NewBlock {
+    log.append(&BlockToAppend {
         height: Height(height),
-        block: &vec![height as u8; 100 + height as usize],
+        encoded_block: &vec![height as u8; 100 + height as usize],
         proof: &proof(height),
         receipts: receipts.then_some(&[receipt(height)]),
         senders: &[Address::repeat_byte(height as u8)],
@@ -53,7 +53,7 @@ fn check(log: &BlockLog, height: u64) {
     assert_eq!(record.senders(), [Address::repeat_byte(height as u8)]);
 }
 
-fn open(dir: &Path, checkpoint: u64, position: u64) -> (BlockLog, BlockLogReport) {
+fn open(dir: &Path, checkpoint: u64, position: u64) -> (BlockLog, BlockLogOpenReport) {
     BlockLog::open(dir, SMALL, Origin::ZERO, Height(checkpoint), position).unwrap()
 }
 
@@ -67,7 +67,7 @@ const NEVER: u64 = u64::MAX;
 /// As [`filled`], with compressed records from a height on.
 fn filled_compressing(dir: &Path, first: u64) -> Vec<u64> {
     let (log, report) = open(dir, 0, 0);
-    assert_eq!(report, BlockLogReport::default());
+    assert_eq!(report, BlockLogOpenReport::default());
     let mut ends = vec![log.end()];
     for height in 1..=40 {
         if height == first {
@@ -102,7 +102,11 @@ fn blocks_survive_reopening_with_and_without_a_checkpoint() {
     let ends = filled(dir.path());
     for checkpoint in [0, 1, 17, 39, 40] {
         let (log, report) = open(dir.path(), checkpoint, ends[checkpoint as usize]);
-        assert_eq!(report, BlockLogReport::default(), "checkpoint {checkpoint}");
+        assert_eq!(
+            report,
+            BlockLogOpenReport::default(),
+            "checkpoint {checkpoint}"
+        );
         assert_eq!(log.top(), Height(40));
         (1..=40).for_each(|height| check(&log, height));
         assert!(log.read(Height(0)).unwrap().is_none());
@@ -118,8 +122,11 @@ fn the_index_is_rebuilt() {
     for bytes in [&b""[..], b"short", b"AXHEIGH1", b"otherthing and more"] {
         fs::write(&index, bytes).unwrap();
         let (log, report) = open(dir.path(), 30, ends[30]);
-        assert!(report.rebuilt);
-        assert_eq!((log.top(), report.missing.len()), (Height(40), 0));
+        assert!(report.is_index_rebuilt);
+        assert_eq!(
+            (log.top(), report.missing_height_ranges.len()),
+            (Height(40), 0)
+        );
         (1..=40).for_each(|height| check(&log, height));
     }
 }
@@ -156,7 +163,7 @@ fn tear_tail(first_compressed: u64) {
             .unwrap()
             .max(first - 1);
         assert_eq!(log.top(), Height(kept as u64), "cut at {len}");
-        assert!(report.missing.is_empty() && report.damage.is_empty());
+        assert!(report.missing_height_ranges.is_empty() && report.damaged_ranges.is_empty());
         check(&log, kept as u64);
     }
 }
@@ -205,7 +212,7 @@ fn damage_and_repair(first_compressed: u64) {
         } else {
             vec![]
         };
-        assert_eq!(report.missing, expected);
+        assert_eq!(report.missing_height_ranges, expected);
         (1..=40)
             .filter(|h| *h != 12)
             .for_each(|height| check(&log, height));
@@ -224,7 +231,7 @@ fn damage_and_repair(first_compressed: u64) {
     drop(log);
     for checkpoint in [0, 5, 20] {
         let (log, report) = open(dir.path(), checkpoint, ends[checkpoint as usize]);
-        assert!(report.missing.is_empty());
+        assert!(report.missing_height_ranges.is_empty());
         assert_eq!(log.read(Height(12)).unwrap().unwrap().block().len(), 112);
         assert_eq!(log.top(), Height(40));
     }
@@ -284,7 +291,7 @@ fn pruning_removes_old_segments_and_keeps_chosen_blocks() {
             }
             let (log, report) = open(copy.path(), 40, log.end());
             assert!(
-                report.missing.is_empty() && report.damage.is_empty(),
+                report.missing_height_ranges.is_empty() && report.damaged_ranges.is_empty(),
                 "{report:?}"
             );
             assert_eq!(log.oldest().0, oldest);
@@ -297,7 +304,7 @@ fn pruning_removes_old_segments_and_keeps_chosen_blocks() {
 }
 
 #[test]
-fn failures_stay_with_their_block_across_segments_restarts_and_pruning() {
+fn revert_reasons_stay_with_their_block_across_segments_restarts_and_pruning() {
     use axolotl_ledger::failures::{Failure, encode};
 
     let failed = |height: u64| {
@@ -310,9 +317,9 @@ fn failures_stay_with_their_block_across_segments_restarts_and_pruning() {
     let dir = tempfile::tempdir().unwrap();
     let (log, _) = open(dir.path(), 0, 0);
     for height in (1..40).step_by(2) {
-        let new = NewBlock {
+        let new = BlockToAppend {
             height: Height(height),
-            block: &[1],
+            encoded_block: &[1],
             proof: &proof(height),
             receipts: Some(&failed(height)),
             senders: &[],
@@ -323,7 +330,7 @@ fn failures_stay_with_their_block_across_segments_restarts_and_pruning() {
     log.sync().unwrap();
     drop(log);
     let (log, report) = open(dir.path(), 0, 0);
-    assert_eq!(report, BlockLogReport::default());
+    assert_eq!(report, BlockLogOpenReport::default());
     assert!(
         log.drop_below(Height(30), &|block| block.height() == Height(3))
             .unwrap()
@@ -339,24 +346,24 @@ fn failures_stay_with_their_block_across_segments_restarts_and_pruning() {
 }
 
 #[test]
-fn the_index_is_scanned_only_when_the_two_copies_of_the_oldest_block_differ() {
+fn the_index_is_rescanned_only_if_the_two_records_of_the_oldest_height_disagree() {
     let dir = tempfile::tempdir().unwrap();
     let end = filled(dir.path())[40];
     let (log, report) = open(dir.path(), 40, end);
-    assert!(!report.recounted);
+    assert!(!report.is_oldest_height_inferred);
     assert!(log.drop_below(Height(30), &|_| false).unwrap());
     let oldest = log.oldest();
     assert!(oldest > Height(1));
     drop(log);
-    assert!(!open(dir.path(), 40, end).1.recounted);
+    assert!(!open(dir.path(), 40, end).1.is_oldest_height_inferred);
 
     // The index still has the positions of the dropped blocks.
     fs::write(dir.path().join("oldest"), "1").unwrap();
     let (log, report) = open(dir.path(), 40, end);
-    assert!(report.recounted);
+    assert!(report.is_oldest_height_inferred);
     assert_eq!(log.oldest(), oldest);
 
     log.set_oldest(oldest).unwrap();
     drop(log);
-    assert!(!open(dir.path(), 40, end).1.recounted);
+    assert!(!open(dir.path(), 40, end).1.is_oldest_height_inferred);
 }

@@ -16,10 +16,10 @@ const MAX_CACHED_BLOCKS: usize = 512;
 
 /// Blocks of checksums, by their offset in the file.
 #[derive(Debug, Default)]
-pub(super) struct ChecksumCache(BTreeMap<u64, CachedBlock>);
+pub(super) struct ChecksumCache(BTreeMap<u64, CachedChecksumBlock>);
 
 #[derive(Debug)]
-struct CachedBlock {
+struct CachedChecksumBlock {
     bytes: Box<[u8]>,
     is_dirty: bool,
 }
@@ -66,13 +66,13 @@ impl ChecksumCache {
     }
 
     /// Returns a block of checksums, and reads it from the file if it is not cached.
-    fn load(&mut self, file: &DataFile, block_offset: u64) -> io::Result<&mut CachedBlock> {
+    fn load(&mut self, file: &DataFile, block_offset: u64) -> io::Result<&mut CachedChecksumBlock> {
         Ok(match self.0.entry(block_offset) {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => {
                 let mut bytes = vec![0; BLOCK_BYTES].into_boxed_slice();
                 file.read_exact_at(&mut bytes, block_offset)?;
-                entry.insert(CachedBlock {
+                entry.insert(CachedChecksumBlock {
                     bytes,
                     is_dirty: false,
                 })

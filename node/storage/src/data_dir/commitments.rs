@@ -10,10 +10,10 @@
 use std::path::{Path, PathBuf};
 
 use axolotl_common::VolumeId;
-use axolotl_files::{At, FileError, remove_if_there, write_atomic};
+use axolotl_files::{At, FileError, remove_if_exists, write_atomic};
 
 use super::read_line;
-use crate::Access;
+use crate::DiskAccess;
 
 const EXPECTED_FILE: &str = "expected";
 /// The files with the seal and the promises.
@@ -25,13 +25,13 @@ pub(super) fn volume_copy_path(dir: &Path) -> PathBuf {
 }
 
 /// Returns whether the files are all there, and belong to this volume.
-pub(super) fn check(dir: &Path, volume: VolumeId, access: Access) -> Result<bool, FileError> {
+pub(super) fn check(dir: &Path, volume: VolumeId, access: DiskAccess) -> Result<bool, FileError> {
     let mut has_all_files = has_segments(&dir.join("consensus"))?;
     for name in update_expected(dir, access)? {
         has_all_files &= dir.join(name).try_exists().at("stat", &dir.join(name))?;
     }
     if !has_all_files {
-        access.change(|| remove_if_there(&volume_copy_path(dir)))?;
+        access.if_writable(|| remove_if_exists(&volume_copy_path(dir)))?;
         return Ok(false);
     }
 
@@ -39,14 +39,17 @@ pub(super) fn check(dir: &Path, volume: VolumeId, access: Access) -> Result<bool
 }
 
 /// Adds the optional files that exist to the list in `expected`, and returns that list.
-pub(super) fn update_expected(dir: &Path, access: Access) -> Result<Vec<&'static str>, FileError> {
+pub(super) fn update_expected(
+    dir: &Path,
+    access: DiskAccess,
+) -> Result<Vec<&'static str>, FileError> {
     let listed = read_line(&dir.join(EXPECTED_FILE))?.unwrap_or_default();
     let is_expected = |name: &&str| listed.contains(name) || dir.join(name).exists();
     let names: Vec<_> = OPTIONAL_FILES.into_iter().filter(is_expected).collect();
 
     let text = names.join("\n");
     if text != listed {
-        access.change(|| write_atomic(&dir.join(EXPECTED_FILE), text.as_bytes()))?;
+        access.if_writable(|| write_atomic(&dir.join(EXPECTED_FILE), text.as_bytes()))?;
     }
     Ok(names)
 }

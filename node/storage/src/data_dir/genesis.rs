@@ -18,16 +18,17 @@ use axolotl_common::{
     genesis::{GenesisDocument, GenesisExcerpt},
     text_hash::HashedPrefix,
 };
-use axolotl_files::{At, FileError, copy_text, read_if_there, remove_if_there, write_atomic};
+use axolotl_files::{At, FileError, copy_text, read_if_exists, remove_if_exists, write_atomic};
 use crc32c::Crc32cReader;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{DataDir, DataDirError, MAX_GENESIS_BYTES, line};
 use crate::{
-    Access,
+    DiskAccess,
     genesis_file::{
-        Funds, GenesisFileFault, GenesisHead, GenesisSummary, Stamp, SummaryFault, read_genesis,
+        Funds, GenesisFileFault, GenesisHead, GenesisSummary, GenesisSummaryFault, Stamp,
+        read_genesis,
     },
 };
 
@@ -72,10 +73,10 @@ enum Integrity {
 }
 
 /// The decoded content of a [`StoredHead`].
-struct CachedHead {
+struct CachedGenesisHead {
     head: GenesisHead,
     /// The stamp of the file that the document was taken from.
-    source_stamp: Option<Stamp>,
+    source_file_stamp: Option<Stamp>,
     integrity: Integrity,
 }
 
@@ -93,7 +94,7 @@ impl DataDir {
     /// When it cannot be read or is invalid.
     pub fn genesis(&self) -> Result<Option<GenesisDocument>, DataDirError> {
         let path = self.genesis_path();
-        let Some(raw) = read_if_there(&path, MAX_GENESIS_BYTES)? else {
+        let Some(raw) = read_if_exists(&path, MAX_GENESIS_BYTES)? else {
             return Ok(None);
         };
         let document = GenesisDocument::parse(&raw).map_err(|source| DataDirError::Genesis {
@@ -107,7 +108,7 @@ impl DataDir {
     /// Returns the excerpt of the genesis that receipt proofs include. Reads the document only if
     /// an early release stored the head.
     pub fn genesis_excerpt(&self, head: &GenesisHead) -> Option<GenesisExcerpt> {
-        GenesisExcerpt::of(&head.document, head.accounts.as_ref())
+        GenesisExcerpt::of(&head.document, head.hashed_text_prefix.as_ref())
             .or_else(|| GenesisExcerpt::of(&self.genesis().ok()??, None))
     }
 
@@ -175,7 +176,7 @@ impl DataDir {
 
         let current_stamp = Stamp::of(&path)?;
         if let Some(cached) = self.cached_head()
-            && cached.head.stamp == current_stamp
+            && cached.head.file_stamp == current_stamp
             && cached.integrity != Integrity::Damaged
         {
             self.check_stored_hash(path, cached.head.document.hash())?;
@@ -200,9 +201,9 @@ impl DataDir {
             return Ok(());
         }
 
-        let read = self.read_document(cached.source_stamp);
+        let read = self.read_document(cached.source_file_stamp);
         if let Err(DataDirError::Damaged { .. }) = read {
-            self.store_head(&cached.head, cached.source_stamp, Integrity::Damaged)?;
+            self.store_head(&cached.head, cached.source_file_stamp, Integrity::Damaged)?;
         }
         read.map(drop)
     }
@@ -226,7 +227,7 @@ impl DataDir {
             },
         })?;
         self.check_stored_hash(path, head.document.hash())?;
-        if self.access == Access::ReadOnly {
+        if self.access == DiskAccess::ReadOnly {
             return Ok(head);
         }
 
@@ -256,7 +257,7 @@ impl DataDir {
     /// Reads the summary of the genesis, if there is one.
     fn summary(&self) -> Result<Option<GenesisSummary>, DataDirError> {
         let path = self.path.join(SUMMARY_FILE);
-        let Some(text) = read_if_there(&path, MAX_GENESIS_BYTES)? else {
+        let Some(text) = read_if_exists(&path, MAX_GENESIS_BYTES)? else {
             return Ok(None);
         };
         serde_json::from_slice(&text)
@@ -271,7 +272,7 @@ impl DataDir {
     fn head_from_summary(&self, summary: &GenesisSummary) -> Result<GenesisHead, DataDirError> {
         let path = self.path.join(SUMMARY_FILE);
         let head = GenesisHead::from_summary(summary, Stamp::of(&path)?);
-        let head = head.map_err(|why: SummaryFault| DataDirError::Damaged {
+        let head = head.map_err(|why: GenesisSummaryFault| DataDirError::Damaged {
             path: path.clone(),
             why: why.to_string(),
             advice: SUMMARY_ADVICE,
@@ -281,7 +282,7 @@ impl DataDir {
     }
 
     /// Stores the summary of a genesis in a directory that has no genesis. That is enough for a
-    /// node that joins by state sync, since it needs no accounts. [`Self::take_genesis`] adds the
+    /// node that joins by state sync, since it needs no accounts. [`Self::import_genesis`] adds the
     /// document.
     ///
     /// # Errors
@@ -298,13 +299,13 @@ impl DataDir {
     ///
     /// # Errors
     /// When either directory cannot be read, or `other` cannot be written.
-    pub fn give_genesis(&self, other: &Self) -> Result<(), DataDirError> {
+    pub fn copy_genesis_to(&self, other: &Self) -> Result<(), DataDirError> {
         let Some(head) = self.genesis_head()? else {
             return Ok(());
         };
         match self.summary()? {
             Some(summary) if !self.genesis_path().exists() => other.set_summary(&summary).map(drop),
-            _ => other.take_genesis(&self.genesis_path(), &head),
+            _ => other.import_genesis(&self.genesis_path(), &head),
         }
     }
 
@@ -316,7 +317,7 @@ impl DataDir {
     pub fn genesis_taken_from(&self, path: &Path) -> Result<Option<GenesisHead>, DataDirError> {
         let current_stamp = Stamp::of(path)?;
         match self.cached_head() {
-            Some(cached) if cached.source_stamp == Some(current_stamp) => self.genesis_head(),
+            Some(cached) if cached.source_file_stamp == Some(current_stamp) => self.genesis_head(),
             _ => Ok(None),
         }
     }
@@ -326,7 +327,7 @@ impl DataDir {
     ///
     /// # Errors
     /// When it is of another chain, has changed since it was read, or cannot be written.
-    pub fn take_genesis(&self, path: &Path, head: &GenesisHead) -> Result<(), DataDirError> {
+    pub fn import_genesis(&self, path: &Path, head: &GenesisHead) -> Result<(), DataDirError> {
         let existing = self.genesis_head()?;
         if let Some(existing) = &existing {
             self.check_chain(&existing.document, &head.document)?;
@@ -346,8 +347,8 @@ impl DataDir {
                 copy_text(path, &own_path)?;
 
                 // If the source has changed since `head` was read, the copy may not match `head`.
-                if !head.is_of(path)? {
-                    remove_if_there(&own_path)?;
+                if !head.is_file_unchanged(path)? {
+                    remove_if_exists(&own_path)?;
                     return Err(DataDirError::Damaged {
                         path: path.to_owned(),
                         why: "it changed while it was read".to_owned(),
@@ -356,19 +357,19 @@ impl DataDir {
                 }
 
                 let copied = GenesisHead {
-                    stamp: Stamp::of(&own_path)?,
+                    file_stamp: Stamp::of(&own_path)?,
                     ..head.clone()
                 };
                 (copied, Integrity::Intact(checksum(&own_path)?))
             }
         };
 
-        self.store_head(&own_head, Some(head.stamp), integrity)
+        self.store_head(&own_head, Some(head.file_stamp), integrity)
     }
 
     /// Reads the cached head. Returns `None` if the record is damaged or comes from another
     /// release, since it can be rebuilt from the document.
-    fn cached_head(&self) -> Option<CachedHead> {
+    fn cached_head(&self) -> Option<CachedGenesisHead> {
         let warn = |_: &DataDirError| {
             tracing::warn!("records/genesis: unreadable; rebuilding it from the document");
         };
@@ -378,13 +379,13 @@ impl DataDir {
         let head = GenesisHead {
             document: GenesisDocument::without_alloc(stored.document, stored.hash).ok()?,
             state_root: B256::from(stored.state_root.0),
-            funds: stored.funds,
-            accounts: stored.accounts,
-            stamp: stored.own,
+            balance_totals: stored.funds,
+            hashed_text_prefix: stored.accounts,
+            file_stamp: stored.own,
         };
-        Some(CachedHead {
+        Some(CachedGenesisHead {
             head,
-            source_stamp: stored.given,
+            source_file_stamp: stored.given,
             integrity: stored.integrity,
         })
     }
@@ -399,9 +400,9 @@ impl DataDir {
             document: head.document.value().clone(),
             hash: head.document.hash(),
             state_root: Hash(head.state_root.0),
-            funds: head.funds,
-            accounts: head.accounts.clone(),
-            own: head.stamp,
+            funds: head.balance_totals,
+            accounts: head.hashed_text_prefix.clone(),
+            own: head.file_stamp,
             given: source_stamp,
             integrity,
         };

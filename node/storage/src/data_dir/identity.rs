@@ -6,7 +6,7 @@ use axolotl_common::{
     KeyPair,
     key_file::{self, KeyFileFault},
 };
-use axolotl_files::{At, read_if_there};
+use axolotl_files::{At, read_if_exists};
 use zeroize::Zeroizing;
 
 use super::{DataDirError, MAX_LINE_BYTES, RESTORE_ADVICE, VolumeIdentity, read_line};
@@ -76,7 +76,7 @@ pub(super) fn read_identity(
 /// Reads volume id and public key.
 pub(super) fn read_volume(dir: &Path) -> Result<VolumeIdentity, DataDirError> {
     const FILE: &str = "volume.json";
-    let raw = read_if_there(&dir.join(FILE), MAX_LINE_BYTES)?
+    let raw = read_if_exists(&dir.join(FILE), MAX_LINE_BYTES)?
         .ok_or_else(|| damaged(dir, FILE, "it is missing".into()))?;
     serde_json::from_slice(&raw).map_err(|e| damaged(dir, FILE, e.to_string()))
 }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use axolotl_files::{read_if_there, write_atomic};
+use axolotl_files::{read_if_exists, write_atomic};
 
 use super::{DataDirError, MAX_LINE_BYTES};
 
@@ -23,7 +23,7 @@ pub(super) fn read<T: std::str::FromStr>(
         why,
         advice,
     };
-    let Some(bytes) = read_if_there(path, MAX_LINE_BYTES)? else {
+    let Some(bytes) = read_if_exists(path, MAX_LINE_BYTES)? else {
         return Ok(None);
     };
 

@@ -20,7 +20,7 @@
 //!
 //! Key, volume id and consensus log are created together. A log that is missing, or that came from
 //! another volume, means that this validator may have forgotten votes:
-//! [`DataDir::log_matches_volume`] then returns `false`, and the caller signs nothing.
+//! [`DataDir::consensus_log_matches_volume`] then returns `false`, and the caller signs nothing.
 
 mod commitments;
 mod genesis;
@@ -40,12 +40,12 @@ use axolotl_common::{
     key_file::{self, KeyFileFault},
 };
 use axolotl_files::{
-    At, FileError, create_private_dir, read_if_there, remove_if_there, sync_dir, write_atomic,
+    At, FileError, create_private_dir, read_if_exists, remove_if_exists, sync_dir, write_atomic,
 };
 use serde::{Deserialize, Serialize};
 
 use self::identity::{KEY_FILE, read_identity, read_volume};
-use super::{Access, genesis_file::GenesisFileError};
+use super::{DiskAccess, genesis_file::GenesisFileError};
 
 /// The format version of a new data directory. Nodes announce it, so that an upgrade is not rolled
 /// back past a change of format.
@@ -167,14 +167,14 @@ pub struct VolumeIdentity {
 pub struct DataDir {
     path: PathBuf,
     /// The lock lives as long as this file is open.
-    lock: File,
-    access: Access,
-    key: KeyPair,
+    lock_file: File,
+    access: DiskAccess,
+    node_key: KeyPair,
     volume_id: VolumeId,
     incarnation: u64,
     label: Option<NodeId>,
-    was_stopped: bool,
-    log_matches_volume: bool,
+    was_stopped_cleanly: bool,
+    consensus_log_matches_volume: bool,
 }
 
 /// The advice for an operator whose data directory is damaged.
@@ -204,23 +204,24 @@ impl DataDir {
         }
 
         let (key, identity) = read_identity(path, password)?;
-        let log_matches_volume = commitments::check(path, identity.volume_id, Access::ReadWrite)?;
+        let log_matches_volume =
+            commitments::check(path, identity.volume_id, DiskAccess::ReadWrite)?;
 
         let incarnation = last_incarnation(path)?.saturating_add(1);
         line::write(&path.join("incarnation"), &incarnation.to_string())?;
         let label = Self::label_in(path)?;
-        let was_stopped = remove_if_there(&path.join("stopped"))?;
+        let was_stopped = remove_if_exists(&path.join("stopped"))?;
 
         Ok(Self {
             path: path.to_owned(),
-            lock,
-            access: Access::ReadWrite,
-            key,
+            lock_file: lock,
+            access: DiskAccess::ReadWrite,
+            node_key: key,
             volume_id: identity.volume_id,
             incarnation,
             label,
-            was_stopped,
-            log_matches_volume,
+            was_stopped_cleanly: was_stopped,
+            consensus_log_matches_volume: log_matches_volume,
         })
     }
 
@@ -233,11 +234,15 @@ impl DataDir {
         check_version(path, &read_line(&path.join("version"))?.unwrap_or_default())?;
         let (key, VolumeIdentity { volume_id, .. }) = read_identity(path, password)?;
         Ok(Self {
-            key,
+            node_key: key,
             volume_id,
             incarnation: last_incarnation(path)?,
             label: Self::label_in(path)?,
-            log_matches_volume: commitments::check(path, volume_id, Access::ReadOnly)?,
+            consensus_log_matches_volume: commitments::check(
+                path,
+                volume_id,
+                DiskAccess::ReadOnly,
+            )?,
             ..without_key
         })
     }
@@ -258,14 +263,14 @@ impl DataDir {
 
         Ok(Self {
             path: path.to_owned(),
-            lock,
-            access: Access::ReadOnly,
-            key: KeyPair::generate(),
+            lock_file: lock,
+            access: DiskAccess::ReadOnly,
+            node_key: KeyPair::generate(),
             volume_id: VolumeId::generate(),
             incarnation: 0,
             label: None,
-            was_stopped: false,
-            log_matches_volume: false,
+            was_stopped_cleanly: false,
+            consensus_log_matches_volume: false,
         })
     }
 
@@ -333,7 +338,7 @@ impl DataDir {
         };
 
         // The directory was replaced if its lock file is not the one that this process has open.
-        let is_replaced = match (self.lock.metadata(), metadata_of("lock")) {
+        let is_replaced = match (self.lock_file.metadata(), metadata_of("lock")) {
             (Ok(held), Ok(on_disk)) => (held.dev(), held.ino()) != (on_disk.dev(), on_disk.ino()),
             _ => false,
         };
@@ -343,7 +348,7 @@ impl DataDir {
 
     /// Returns the node's key.
     pub fn key(&self) -> &KeyPair {
-        &self.key
+        &self.node_key
     }
 
     /// Returns the volume id.
@@ -359,7 +364,7 @@ impl DataDir {
     /// Returns whether the consensus log exists and belongs to this volume. If not, the validator
     /// may have forgotten votes and must sign nothing in an epoch that names this volume.
     pub fn log_matches_volume(&self) -> bool {
-        self.log_matches_volume
+        self.consensus_log_matches_volume
     }
 
     /// Records that a seal or promises were written, so that a later start notices their loss.
@@ -372,7 +377,7 @@ impl DataDir {
 
     /// Returns whether the last run ended with a clean exit.
     pub fn was_stopped(&self) -> bool {
-        self.was_stopped
+        self.was_stopped_cleanly
     }
 
     /// Writes the mark of a clean exit; the last step before the process ends.
@@ -414,7 +419,7 @@ impl DataDir {
     /// See [`Self::record`].
     pub fn record_in(dir: &Path, name: &str) -> Result<Option<Vec<u8>>, DataDirError> {
         let path = record_path(dir, name)?;
-        let Some(bytes) = read_if_there(&path, MAX_RECORD_BYTES + 8)? else {
+        let Some(bytes) = read_if_exists(&path, MAX_RECORD_BYTES + 8)? else {
             return Ok(None);
         };
 
@@ -456,7 +461,7 @@ impl DataDir {
     /// # Errors
     /// When the name is invalid or the file cannot be removed.
     pub fn remove_record(&self, name: &str) -> Result<bool, DataDirError> {
-        Ok(remove_if_there(&record_path(&self.path, name)?)?)
+        Ok(remove_if_exists(&record_path(&self.path, name)?)?)
     }
 
     /// Moves blocks and state to another data directory, which must have none and be on the same
@@ -464,7 +469,7 @@ impl DataDir {
     ///
     /// # Errors
     /// When a file cannot be moved.
-    pub fn give_chain(&self, other: &Self) -> Result<(), DataDirError> {
+    pub fn move_chain_to(&self, other: &Self) -> Result<(), DataDirError> {
         for name in CHAIN_FILES {
             let from = self.path.join(name);
             if from.exists() {
@@ -592,7 +597,7 @@ fn initialize(dir: &Path, password: Option<&str>) -> Result<(), DataDirError> {
 
 /// Returns the trimmed text of a small file, or `None` if the file does not exist.
 fn read_line(path: &Path) -> Result<Option<String>, FileError> {
-    Ok(read_if_there(path, MAX_LINE_BYTES)?
+    Ok(read_if_exists(path, MAX_LINE_BYTES)?
         .map(|bytes| String::from_utf8_lossy(&bytes).trim().to_owned()))
 }
 

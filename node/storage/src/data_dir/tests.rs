@@ -90,7 +90,7 @@ fn each_damaged_file_gives_a_specific_error() {
 }
 
 #[test]
-fn a_lost_log_is_noticed() {
+fn a_deleted_or_recreated_consensus_log_is_detected() {
     let root = tempfile::tempdir().unwrap();
     drop(DataDir::open(root.path()).unwrap());
     fs::remove_dir_all(root.path().join("consensus")).unwrap();
@@ -102,7 +102,7 @@ fn a_lost_log_is_noticed() {
 }
 
 #[test]
-fn an_interrupted_first_use_begins_again() {
+fn an_interrupted_initialisation_starts_over_unless_the_directory_has_blocks() {
     let root = tempfile::tempdir().unwrap();
     let key = DataDir::open(root.path()).unwrap().key().public();
     fs::remove_file(root.path().join("version")).unwrap();
@@ -159,7 +159,7 @@ fn a_genesis_file_is_read_when_it_is_new_or_has_changed() {
     assert_eq!(dir.genesis_taken_from(&path).unwrap(), None);
     assert_eq!(dir.genesis_head().unwrap(), None);
     let head = read_genesis(&path, files.path()).unwrap();
-    dir.take_genesis(&path, &head).unwrap();
+    dir.import_genesis(&path, &head).unwrap();
     assert_eq!(fs::read(dir.genesis_path()).unwrap(), genesis(1));
     let whole = dir.genesis().unwrap().unwrap();
     assert_eq!(head.document.hash(), whole.hash());
@@ -167,8 +167,8 @@ fn a_genesis_file_is_read_when_it_is_new_or_has_changed() {
     let known = dir.genesis_taken_from(&path).unwrap().unwrap();
     assert_eq!(known.document, head.document);
     assert_eq!(
-        (known.state_root, known.funds),
-        (head.state_root, head.funds)
+        (known.state_root, known.balance_totals),
+        (head.state_root, head.balance_totals)
     );
 
     // A record that is lost or damaged is made again.
@@ -176,14 +176,14 @@ fn a_genesis_file_is_read_when_it_is_new_or_has_changed() {
     fs::write(&record, "damaged").unwrap();
     assert_eq!(dir.genesis_taken_from(&path).unwrap(), None);
     assert_eq!(dir.genesis_head().unwrap(), Some(known.clone()));
-    dir.take_genesis(&path, &head).unwrap();
+    dir.import_genesis(&path, &head).unwrap();
     assert_eq!(dir.genesis_taken_from(&path).unwrap(), Some(known));
 
     // Another document, of which the length alone differs for certain.
     fs::write(&path, genesis(1_000_000)).unwrap();
     assert_eq!(dir.genesis_taken_from(&path).unwrap(), None);
     let other = read_genesis(&path, files.path()).unwrap();
-    let error = dir.take_genesis(&path, &other).unwrap_err();
+    let error = dir.import_genesis(&path, &other).unwrap_err();
     assert!(matches!(error, DataDirError::OtherChain { .. }), "{error}");
 
     // The copy in the directory is compared with its hash when it has changed.
@@ -222,7 +222,7 @@ fn an_encrypted_key_needs_its_password() {
 }
 
 #[test]
-fn a_damaged_hash_is_found_although_the_genesis_is_not_read_again() {
+fn a_truncated_genesis_hash_file_is_reported_as_damaged() {
     let root = tempfile::tempdir().unwrap();
     let dir = DataDir::open(root.path()).unwrap();
     dir.set_genesis(&genesis(1)).unwrap();
@@ -256,7 +256,7 @@ fn the_scrub_finds_damage_that_keeps_size_and_time_of_the_genesis() {
         dir.scrub_genesis().unwrap();
         fs::write(&given, genesis(1)).unwrap();
         let head = read_genesis(&given, files.path()).unwrap();
-        dir.take_genesis(&given, &head).unwrap();
+        dir.import_genesis(&given, &head).unwrap();
         dir.scrub_genesis().unwrap();
         if !has_checksum {
             // The record as earlier releases wrote it.
@@ -269,7 +269,7 @@ fn the_scrub_finds_damage_that_keeps_size_and_time_of_the_genesis() {
 
         overwrite(&dir.genesis_path(), &genesis(2));
         // A start neither sees the damage nor takes a new checksum.
-        dir.take_genesis(&given, &head).unwrap();
+        dir.import_genesis(&given, &head).unwrap();
         for found in [
             dir.scrub_genesis(),
             dir.genesis_head().map(drop),
@@ -290,7 +290,7 @@ fn the_scrub_finds_damage_that_keeps_size_and_time_of_the_genesis() {
 }
 
 #[test]
-fn a_summary_stands_for_a_genesis_until_the_document_comes() {
+fn a_genesis_summary_substitutes_for_the_full_genesis_file_until_that_arrives() {
     let [root, next, files] = [(); 3].map(|()| tempfile::tempdir().unwrap());
     let path = files.path().join("genesis.json");
     fs::write(&path, genesis(1)).unwrap();
@@ -306,19 +306,19 @@ fn a_summary_stands_for_a_genesis_until_the_document_comes() {
     );
     assert_eq!(dir.genesis_head().unwrap(), Some(taken));
     let other = DataDir::open(next.path()).unwrap();
-    dir.give_genesis(&other).unwrap();
+    dir.copy_genesis_to(&other).unwrap();
     let given = other.genesis_head().unwrap().unwrap();
     assert_eq!(given.document, head.document);
 
     fs::write(&path, genesis(2)).unwrap();
     let strange = read_genesis(&path, files.path()).unwrap();
-    let error = dir.take_genesis(&path, &strange).unwrap_err();
+    let error = dir.import_genesis(&path, &strange).unwrap_err();
     assert!(matches!(error, DataDirError::OtherChain { .. }), "{error}");
     fs::write(&path, genesis(1)).unwrap();
     let head = read_genesis(&path, files.path()).unwrap();
-    dir.take_genesis(&path, &head).unwrap();
+    dir.import_genesis(&path, &head).unwrap();
     assert_eq!(fs::read(dir.genesis_path()).unwrap(), genesis(1));
-    dir.give_genesis(&other).unwrap();
+    dir.copy_genesis_to(&other).unwrap();
     assert!(other.genesis_path().exists());
 
     let damaged = next.path().join("genesis.summary.json");
@@ -329,7 +329,7 @@ fn a_summary_stands_for_a_genesis_until_the_document_comes() {
 }
 
 #[test]
-fn a_lost_log_seal_or_promise_is_detected_at_every_later_start() {
+fn losing_the_consensus_log_or_a_stored_promise_is_detected_at_every_later_start() {
     for lost in [
         "consensus/00000000000000000000.log",
         "consensus/kept",
@@ -339,7 +339,7 @@ fn a_lost_log_seal_or_promise_is_detected_at_every_later_start() {
         let run = || {
             let data = DataDir::open(dir.path()).unwrap();
             let (mut log, _) = crate::ConsensusLog::open(&data.consensus_dir()).unwrap();
-            log.append_kept(Default::default(), Default::default(), b"seal")
+            log.append_pinned(Default::default(), Default::default(), b"seal")
                 .unwrap();
             log.sync().unwrap();
             data.write_record("promises", b"promise").unwrap();

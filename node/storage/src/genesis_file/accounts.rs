@@ -10,8 +10,8 @@ use axolotl_ledger::{
 
 use super::GenesisFileFault;
 use crate::{
-    schema::{read_value, trimmed},
-    sorter::{Sorted, Sorter},
+    schema::{decode_slot_value, encode_slot_value},
+    sorter::{ExternalSorter, SortedRecords},
 };
 
 /// The memory that an account or a slot takes in addition to its content, including its share of
@@ -25,7 +25,7 @@ const CODE: u8 = 1;
 const SLOT: u8 = 2;
 
 /// Adds an account without its storage.
-pub(super) fn add(sorter: &mut Sorter, added: &AllocAccount) -> Result<(), FileError> {
+pub(super) fn add(sorter: &mut ExternalSorter, added: &AllocAccount) -> Result<(), FileError> {
     let key = account_key(&added.address);
     let value = [added.address.as_slice(), &added.account.encode()].concat();
     sorter.push(&[key.as_slice(), &[ACCOUNT]].concat(), &value)?;
@@ -37,19 +37,19 @@ pub(super) fn add(sorter: &mut Sorter, added: &AllocAccount) -> Result<(), FileE
 
 /// Adds a slot that is not zero.
 pub(super) fn add_slot(
-    sorter: &mut Sorter,
+    sorter: &mut ExternalSorter,
     account: &B256,
     slot: &B256,
     value: U256,
 ) -> Result<(), FileError> {
     let key = [account.as_slice(), &[SLOT], slot.as_slice()].concat();
-    sorter.push(&key, &trimmed(&value))
+    sorter.push(&key, &encode_slot_value(&value))
 }
 
 /// Builds the state, hands it to `write` in parts that take about `batch_bytes` of memory, and
 /// returns the state root.
 pub(super) fn build(
-    mut records: Sorted,
+    mut records: SortedRecords,
     batch_bytes: usize,
     write: &mut dyn FnMut(&StateDiff) -> Result<(), GenesisFileFault>,
 ) -> Result<B256, GenesisFileFault> {
@@ -87,7 +87,7 @@ pub(super) fn build(
                 return fault(field(".storage"), FieldFault::StorageAlone);
             }
             _ => {
-                let value = read_value(&value).unwrap_or_default();
+                let value = decode_slot_value(&value).unwrap_or_default();
                 builder.slot(B256::from_slice(&key[33..]), value);
             }
         }

@@ -14,7 +14,7 @@ use axolotl_ledger::FieldFault;
 use serde_json::{Map, Value};
 
 use super::GenesisFileFault;
-use crate::sorter::Sorter;
+use crate::sorter::ExternalSorter;
 
 /// Ends the name of an account in a sort key. It sorts below every character of a name.
 const NAME_END: u8 = 0;
@@ -25,7 +25,7 @@ const TAIL: u8 = 3;
 
 /// Adds an account. If `fields` has a storage object, [`add_slot`] has added its slots.
 pub(super) fn add_account(
-    texts: &mut Sorter,
+    texts: &mut ExternalSorter,
     name: &str,
     fields: &Map<String, Value>,
 ) -> Result<(), FileError> {
@@ -56,7 +56,7 @@ pub(super) fn add_account(
 
 /// Adds a slot of an account.
 pub(super) fn add_slot(
-    texts: &mut Sorter,
+    texts: &mut ExternalSorter,
     account: &str,
     slot: &str,
     value: &Value,
@@ -80,10 +80,10 @@ fn member(name: &str, value: &Value) -> String {
 /// hash of the whole document. In `fields`, `alloc` is a placeholder for the accounts in `texts`.
 pub(super) fn hash(
     mut fields: Map<String, Value>,
-    mut texts: Option<Sorter>,
+    mut texts: Option<ExternalSorter>,
 ) -> Result<(Value, HashedPrefix, Hash), GenesisFileFault> {
     let mut discard = |_: &[u8]| Ok(());
-    let mut text = CanonicalWriter::new(&mut discard);
+    let mut text = CanonicalJsonWriter::new(&mut discard);
     let mut accounts_prefix = text.hasher.hashed_prefix();
 
     text.add(b"{")?;
@@ -111,10 +111,10 @@ pub(super) fn hash(
 /// Writes the text of a document up to the end of its accounts, which come first, and returns that
 /// text's hashed prefix.
 pub(super) fn write_accounts(
-    texts: Sorter,
+    texts: ExternalSorter,
     out: Sink<'_>,
 ) -> Result<HashedPrefix, GenesisFileFault> {
-    let mut text = CanonicalWriter::new(out);
+    let mut text = CanonicalJsonWriter::new(out);
     text.add(br#"{"alloc":{"#)?;
     add_all(texts, &mut text)?;
     text.add(b"}")?;
@@ -122,7 +122,10 @@ pub(super) fn write_accounts(
 }
 
 /// Adds the accounts in the order of their names.
-fn add_all(texts: Sorter, text: &mut CanonicalWriter<'_>) -> Result<(), GenesisFileFault> {
+fn add_all(
+    texts: ExternalSorter,
+    text: &mut CanonicalJsonWriter<'_>,
+) -> Result<(), GenesisFileFault> {
     let mut texts = texts.sorted()?;
     let mut previous_key = Vec::new();
     while let Some((key, part)) = texts.next()? {
@@ -151,14 +154,14 @@ fn field_path(key: &[u8]) -> String {
 pub(super) type Sink<'a> = &'a mut dyn FnMut(&[u8]) -> Result<(), FileError>;
 
 /// Hashes parts of a text and passes them on, with commas between the members of an object.
-struct CanonicalWriter<'a> {
+struct CanonicalJsonWriter<'a> {
     hasher: TextHasher,
     out: Sink<'a>,
     /// Whether a comma belongs before the next member.
     needs_comma: bool,
 }
 
-impl<'a> CanonicalWriter<'a> {
+impl<'a> CanonicalJsonWriter<'a> {
     fn new(out: Sink<'a>) -> Self {
         Self {
             hasher: TextHasher::default(),

@@ -9,7 +9,7 @@ use axolotl_common::{
     genesis::{DEV_ACCOUNTS, GenesisDocument, is_legacy},
     json,
 };
-use axolotl_files::{FileError, read_if_there};
+use axolotl_files::{FileError, read_if_exists};
 use axolotl_ledger::{
     ChainSpec, StateDiff,
     genesis::{history_account, read_address, word_of_text},
@@ -20,14 +20,15 @@ use serde_json::{Value, value::RawValue};
 
 use super::{Funds, GenesisFileFault, GenesisHead, PROGRESS, Stamp, open, read_with};
 use crate::{
-    data_dir::MAX_GENESIS_BYTES, preimages::Preimages, sorter::Sorter, state_store::StateStore,
+    data_dir::MAX_GENESIS_BYTES, preimages::PreimageCollector, sorter::ExternalSorter,
+    state_store::StateStore,
 };
 
 /// A genesis of release 0.1 with its state.
 pub(super) struct LegacyGenesis {
     spec: Arc<ChainSpec>,
     state: StateDiff,
-    stamp: Stamp,
+    file_stamp: Stamp,
 }
 
 /// Reads a document that the streaming parser refused with `fault`. Returns that fault unless
@@ -51,7 +52,7 @@ pub(super) fn read(
 /// Reads a document of release 0.1 that the streaming parser refuses. Returns `None` for any other
 /// document. Call this before loading the state: loading does not sort the text, so it would miss a
 /// repeated slot whose last value is zero.
-pub(super) fn unless_streamed(
+pub(super) fn read_if_stream_refuses(
     path: &Path,
     scratch: &Path,
 ) -> Result<Option<LegacyGenesis>, GenesisFileFault> {
@@ -59,7 +60,7 @@ pub(super) fn unless_streamed(
         return Ok(None);
     }
 
-    match read_with(path, &|| Sorter::new(scratch)) {
+    match read_with(path, &|| ExternalSorter::new(scratch)) {
         Ok(_) => Ok(None),
         Err(fault) => read(path, fault).map(Some),
     }
@@ -70,7 +71,7 @@ pub(super) fn unless_streamed(
 fn may_be_legacy(path: &Path) -> bool {
     let read_axolotl_field = || {
         let mut parser = serde_json::Deserializer::from_reader(BufReader::new(open(path).ok()?));
-        let field = parser.deserialize_map(LastAxolotlField).ok()??;
+        let field = parser.deserialize_map(LastAxolotlFieldVisitor).ok()??;
         json::from_slice::<Value>(field.get().as_bytes()).ok()
     };
 
@@ -80,9 +81,9 @@ fn may_be_legacy(path: &Path) -> bool {
 
 /// Finds the last `axolotl` field of a document. A derived `Deserialize` would refuse a document
 /// that repeats the field.
-struct LastAxolotlField;
+struct LastAxolotlFieldVisitor;
 
-impl<'de> Visitor<'de> for LastAxolotlField {
+impl<'de> Visitor<'de> for LastAxolotlFieldVisitor {
     type Value = Option<Box<RawValue>>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -105,10 +106,14 @@ impl<'de> Visitor<'de> for LastAxolotlField {
 /// Parses the whole document in memory. Returns `None` on any error.
 fn read_in_memory(path: &Path) -> Option<LegacyGenesis> {
     let stamp = Stamp::of(path).ok()?;
-    let text = read_if_there(path, MAX_GENESIS_BYTES).ok()??;
+    let text = read_if_exists(path, MAX_GENESIS_BYTES).ok()??;
     let document = GenesisDocument::parse(&text).ok()?;
     let (spec, state) = ChainSpec::of_existing_chain(document).ok()?;
-    Some(LegacyGenesis { spec, state, stamp })
+    Some(LegacyGenesis {
+        spec,
+        state,
+        file_stamp: stamp,
+    })
 }
 
 /// Returns the members of an object.
@@ -138,9 +143,9 @@ impl LegacyGenesis {
         Ok(GenesisHead {
             document: GenesisDocument::without_alloc(Value::Object(fields), full_document.hash())?,
             state_root: self.spec.genesis_block.header.state_root,
-            funds,
-            accounts: None,
-            stamp: self.stamp,
+            balance_totals: funds,
+            hashed_text_prefix: None,
+            file_stamp: self.file_stamp,
         })
     }
 
@@ -151,8 +156,8 @@ impl LegacyGenesis {
     }
 
     /// Returns the addresses and slots of the document.
-    pub(super) fn preimages(&self, scratch: &Path) -> Result<Preimages, FileError> {
-        let mut preimages = Preimages::new(scratch);
+    pub(super) fn preimages(&self, scratch: &Path) -> Result<PreimageCollector, FileError> {
+        let mut preimages = PreimageCollector::new(scratch);
         preimages.add(&history_account().address, None)?;
         for (name, account) in members(&self.spec.genesis.value()["alloc"]) {
             let address = read_address(name).expect("the ledger has read the address");

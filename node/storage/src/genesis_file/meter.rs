@@ -17,23 +17,23 @@ const READ_BUFFER_BYTES: usize = 256 << 10;
 /// Counts the bytes and lines that the parser reads. The size limit applies to each *entry*: a part
 /// of the document that is held in memory whole, such as a slot.
 #[derive(Debug)]
-pub struct Meter {
+pub struct EntrySizeMeter {
     /// How many more bytes the current entry may have.
     remaining_entry_bytes: Cell<u64>,
-    is_exceeded: Cell<bool>,
-    line: Cell<usize>,
+    is_limit_exceeded: Cell<bool>,
+    line_number: Cell<usize>,
 }
 
-impl Meter {
+impl EntrySizeMeter {
     /// Returns a meter, and a reader of `file` for the parser. Reading fails if an entry is too
     /// long.
-    pub fn on<R: Read>(file: R) -> (Rc<Self>, Metered<R>) {
+    pub fn wrap<R: Read>(file: R) -> (Rc<Self>, MeteredReader<R>) {
         let meter = Rc::new(Self {
             remaining_entry_bytes: Cell::new(MAX_ENTRY_BYTES),
-            is_exceeded: Cell::new(false),
-            line: Cell::new(1),
+            is_limit_exceeded: Cell::new(false),
+            line_number: Cell::new(1),
         });
-        let metered = Metered {
+        let metered = MeteredReader {
             inner: BufReader::with_capacity(READ_BUFFER_BYTES, file),
             meter: Rc::clone(&meter),
         };
@@ -47,7 +47,7 @@ impl Meter {
 
     /// Runs `read` without counting its bytes towards the current entry. No limit applies to `read`
     /// until it begins entries of its own.
-    pub fn apart<T>(&self, read: impl FnOnce() -> T) -> T {
+    pub fn without_counting<T>(&self, read: impl FnOnce() -> T) -> T {
         let saved_bytes = self.remaining_entry_bytes.replace(u64::MAX);
         let outcome = read();
         self.remaining_entry_bytes.set(saved_bytes);
@@ -56,30 +56,30 @@ impl Meter {
 
     /// Returns whether an entry was too long.
     pub fn is_exceeded(&self) -> bool {
-        self.is_exceeded.get()
+        self.is_limit_exceeded.get()
     }
 
     /// Returns the line that is being read.
     pub fn line(&self) -> usize {
-        self.line.get()
+        self.line_number.get()
     }
 }
 
-/// The parser's input, which reports every read to a [`Meter`].
+/// The parser's input, which reports every read to a [`EntrySizeMeter`].
 #[derive(Debug)]
-pub struct Metered<R> {
+pub struct MeteredReader<R> {
     inner: BufReader<R>,
-    meter: Rc<Meter>,
+    meter: Rc<EntrySizeMeter>,
 }
 
-impl<R: Read> Read for Metered<R> {
+impl<R: Read> Read for MeteredReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let bytes_read = self.inner.read(buffer)?;
 
         let meter = &self.meter;
         let allowed_bytes = meter.remaining_entry_bytes.get();
         let Some(remaining_bytes) = allowed_bytes.checked_sub(bytes_read as u64) else {
-            meter.is_exceeded.set(true);
+            meter.is_limit_exceeded.set(true);
             return Err(io::ErrorKind::InvalidData.into());
         };
         meter.remaining_entry_bytes.set(remaining_bytes);
@@ -88,7 +88,7 @@ impl<R: Read> Read for Metered<R> {
             .iter()
             .filter(|byte| **byte == b'\n')
             .count();
-        meter.line.set(meter.line.get() + newlines);
+        meter.line_number.set(meter.line_number.get() + newlines);
         Ok(bytes_read)
     }
 }

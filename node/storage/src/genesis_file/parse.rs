@@ -20,66 +20,66 @@ use serde_json::{Map, Value, value::RawValue};
 
 use super::{
     Funds, GenesisFileFault, accounts, canonical,
-    meter::{Meter, next_name, without_position},
+    meter::{EntrySizeMeter, next_name, without_position},
 };
-use crate::{preimages::Preimages, sorter::Sorter};
+use crate::{preimages::PreimageCollector, sorter::ExternalSorter};
 
 /// The contents of a parsed genesis document.
-pub(super) struct Parsed {
+pub(super) struct ParsedGenesis {
     /// The fields of the document; `alloc` is null.
     pub(super) fields: Map<String, Value>,
     /// Accounts, code and slots by their keys in the state.
-    pub(super) accounts: Sorter,
+    pub(super) state_entries: ExternalSorter,
     /// The accounts' text by their names in `alloc`, if the caller passed a sorter for it.
-    pub(super) texts: Option<Sorter>,
+    pub(super) account_texts: Option<ExternalSorter>,
     /// The unhashed addresses and slots, if the caller asked for them.
-    pub(super) preimages: Option<Preimages>,
-    pub(super) funds: Funds,
+    pub(super) preimages: Option<PreimageCollector>,
+    pub(super) balance_totals: Funds,
     /// Whether the permissions contract is among the accounts.
-    pub(super) has_roles: bool,
+    pub(super) has_permissions_contract: bool,
     /// The standard contracts whose addresses have code.
     pub(super) standard_contracts: Vec<StandardContract>,
     /// Path of the first field of an account that the ledger does not read.
-    pub(super) unknown_field: Option<String>,
+    pub(super) first_unknown_field: Option<String>,
 }
 
 /// Parses a genesis document. Adds its state to `accounts`, and its accounts' text to `texts`.
 pub(super) fn parse(
     file: impl Read,
-    accounts: Sorter,
-    texts: Option<Sorter>,
-) -> Result<Parsed, GenesisFileFault> {
+    accounts: ExternalSorter,
+    texts: Option<ExternalSorter>,
+) -> Result<ParsedGenesis, GenesisFileFault> {
     parse_with(file, accounts, texts, None)
 }
 
 /// Parses a document like [`parse`], and also adds its addresses and slots to `preimages`.
 pub(super) fn parse_with(
     file: impl Read,
-    accounts: Sorter,
-    texts: Option<Sorter>,
-    preimages: Option<Preimages>,
-) -> Result<Parsed, GenesisFileFault> {
-    let (meter, metered) = Meter::on(file);
-    let mut state = ParseState {
+    accounts: ExternalSorter,
+    texts: Option<ExternalSorter>,
+    preimages: Option<PreimageCollector>,
+) -> Result<ParsedGenesis, GenesisFileFault> {
+    let (meter, metered) = EntrySizeMeter::wrap(file);
+    let mut state = GenesisParseState {
         meter: Rc::clone(&meter),
-        accounts,
-        texts,
+        state_entries: accounts,
+        account_texts: texts,
         preimages,
-        funds: Funds::default(),
-        history_account: history_account(),
+        balance_totals: Funds::default(),
+        block_hash_history_account: history_account(),
         has_history_account: false,
         permissions_account_key: account_key(&PERMISSIONS_ADDRESS),
-        has_roles: false,
+        has_permissions_contract: false,
         standard_contracts: Vec::new(),
         has_administrator: false,
-        unknown_field: None,
+        first_unknown_field: None,
         dev_accounts: DEV_ACCOUNTS.iter().filter_map(|a| a.parse().ok()).collect(),
         disk_error: None,
     };
 
     let mut parser = serde_json::Deserializer::from_reader(metered);
     let fields = parser
-        .deserialize_map(Document(&mut state))
+        .deserialize_map(GenesisDocumentVisitor(&mut state))
         .and_then(|fields| parser.end().map(|()| fields))
         .map_err(|error| to_fault(error, state.disk_error.take(), &meter))?;
 
@@ -97,21 +97,21 @@ pub(super) fn parse_with(
     }
 
     if !state.has_history_account {
-        accounts::add(&mut state.accounts, &state.history_account)?;
+        accounts::add(&mut state.state_entries, &state.block_hash_history_account)?;
         if let Some(preimages) = &mut state.preimages {
-            preimages.add(&state.history_account.address, None)?;
+            preimages.add(&state.block_hash_history_account.address, None)?;
         }
     }
 
-    Ok(Parsed {
+    Ok(ParsedGenesis {
         fields,
-        accounts: state.accounts,
-        texts: state.texts,
+        state_entries: state.state_entries,
+        account_texts: state.account_texts,
         preimages: state.preimages,
-        funds: state.funds,
-        has_roles: state.has_roles,
+        balance_totals: state.balance_totals,
+        has_permissions_contract: state.has_permissions_contract,
         standard_contracts: state.standard_contracts,
-        unknown_field: state.unknown_field,
+        first_unknown_field: state.first_unknown_field,
     })
 }
 
@@ -120,7 +120,7 @@ pub(super) fn parse_with(
 fn to_fault(
     error: serde_json::Error,
     disk_error: Option<FileError>,
-    meter: &Meter,
+    meter: &EntrySizeMeter,
 ) -> GenesisFileFault {
     if let Some(disk_error) = disk_error {
         return disk_error.into();
@@ -140,27 +140,27 @@ fn to_fault(
 }
 
 /// What is collected while a document is read.
-struct ParseState {
-    meter: Rc<Meter>,
-    accounts: Sorter,
-    texts: Option<Sorter>,
-    preimages: Option<Preimages>,
-    funds: Funds,
+struct GenesisParseState {
+    meter: Rc<EntrySizeMeter>,
+    state_entries: ExternalSorter,
+    account_texts: Option<ExternalSorter>,
+    preimages: Option<PreimageCollector>,
+    balance_totals: Funds,
     /// The account of the block hash history contract, which is added if the document lacks it.
-    history_account: AllocAccount,
+    block_hash_history_account: AllocAccount,
     has_history_account: bool,
     /// Key of the contract that holds the permissions.
     permissions_account_key: B256,
-    has_roles: bool,
+    has_permissions_contract: bool,
     standard_contracts: Vec<StandardContract>,
     has_administrator: bool,
-    unknown_field: Option<String>,
+    first_unknown_field: Option<String>,
     dev_accounts: Vec<Address>,
     /// The disk error that stopped the parser. A serde error could carry only its text.
     disk_error: Option<FileError>,
 }
 
-impl ParseState {
+impl GenesisParseState {
     /// Begins a new entry, which resets the meter's size limit.
     fn next_entry(&self) {
         self.meter.next_entry();
@@ -181,22 +181,22 @@ impl ParseState {
             address, account, ..
         } = &parsed;
 
-        let sum = self.funds.wei.checked_add(account.balance);
-        self.funds.wei =
+        let sum = self.balance_totals.wei.checked_add(account.balance);
+        self.balance_totals.wei =
             sum.ok_or_else(|| field_error::<E>(format!("alloc.{name}"), FieldFault::Supply))?;
-        self.funds.accounts += usize::from(!account.balance.is_zero());
-        self.funds.has_dev_accounts |= self.dev_accounts.contains(address);
+        self.balance_totals.accounts += usize::from(!account.balance.is_zero());
+        self.balance_totals.has_dev_accounts |= self.dev_accounts.contains(address);
 
-        self.has_history_account |= *address == self.history_account.address;
-        self.has_roles |= *address == PERMISSIONS_ADDRESS;
+        self.has_history_account |= *address == self.block_hash_history_account.address;
+        self.has_permissions_contract |= *address == PERMISSIONS_ADDRESS;
         let standard_contract = standard_contracts::ALL
             .into_iter()
             .find(|contract| contract.address == *address);
         self.standard_contracts
             .extend(standard_contract.filter(|_| account.has_code()));
 
-        if self.unknown_field.is_none() {
-            self.unknown_field = fields
+        if self.first_unknown_field.is_none() {
+            self.first_unknown_field = fields
                 .keys()
                 .find(|field| !ACCOUNT_FIELDS.contains(&field.as_str()))
                 .map(|field| format!("alloc.{name}.{field}"));
@@ -206,9 +206,9 @@ impl ParseState {
             let added = preimages.add(address, None);
             self.check_write::<E>(added)?;
         }
-        let added = accounts::add(&mut self.accounts, &parsed);
+        let added = accounts::add(&mut self.state_entries, &parsed);
         self.check_write::<E>(added)?;
-        match &mut self.texts {
+        match &mut self.account_texts {
             None => Ok(()),
             Some(texts) => {
                 let added = canonical::add_account(texts, name, fields);
@@ -237,10 +237,10 @@ impl ParseState {
         if let Some((slot, value)) = parsed {
             self.has_administrator |=
                 *key == self.permissions_account_key && is_administrator(&slot, value);
-            let added = accounts::add_slot(&mut self.accounts, key, &slot, value);
+            let added = accounts::add_slot(&mut self.state_entries, key, &slot, value);
             self.check_write::<E>(added)?;
         }
-        match &mut self.texts {
+        match &mut self.account_texts {
             None => Ok(()),
             Some(texts) => {
                 let added = canonical::add_slot(texts, name, slot, value);
@@ -275,9 +275,9 @@ fn next_value<'de, A: MapAccess<'de>>(map: &mut A) -> Result<Value, A::Error> {
 }
 
 /// Visits the whole document.
-struct Document<'a>(&'a mut ParseState);
+struct GenesisDocumentVisitor<'a>(&'a mut GenesisParseState);
 
-impl<'de> Visitor<'de> for Document<'_> {
+impl<'de> Visitor<'de> for GenesisDocumentVisitor<'_> {
     type Value = Map<String, Value>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -289,7 +289,7 @@ impl<'de> Visitor<'de> for Document<'_> {
         while let Some(name) = next_name(&mut map, &fields)? {
             self.0.next_entry();
             let value = if name == "alloc" {
-                map.next_value_seed(Alloc(self.0))?;
+                map.next_value_seed(GenesisAllocVisitor(self.0))?;
                 Value::Null
             } else {
                 next_value(&mut map)?
@@ -302,9 +302,9 @@ impl<'de> Visitor<'de> for Document<'_> {
 }
 
 /// Visits `alloc`, the object that holds all accounts.
-struct Alloc<'a>(&'a mut ParseState);
+struct GenesisAllocVisitor<'a>(&'a mut GenesisParseState);
 
-impl<'de> DeserializeSeed<'de> for Alloc<'_> {
+impl<'de> DeserializeSeed<'de> for GenesisAllocVisitor<'_> {
     type Value = ();
 
     fn deserialize<D: serde::Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
@@ -312,7 +312,7 @@ impl<'de> DeserializeSeed<'de> for Alloc<'_> {
     }
 }
 
-impl<'de> Visitor<'de> for Alloc<'_> {
+impl<'de> Visitor<'de> for GenesisAllocVisitor<'_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -324,10 +324,10 @@ impl<'de> Visitor<'de> for Alloc<'_> {
             self.0.next_entry();
             let address = read_address(&name)
                 .map_err(|why| field_error::<A::Error>(format!("alloc.{name}"), why))?;
-            map.next_value_seed(Account {
-                state: self.0,
-                name: &name,
-                key: account_key(&address),
+            map.next_value_seed(GenesisAccountVisitor {
+                parse_state: self.0,
+                address_text: &name,
+                hashed_address: account_key(&address),
             })?;
             self.0.next_entry();
         }
@@ -336,13 +336,13 @@ impl<'de> Visitor<'de> for Alloc<'_> {
 }
 
 /// Visits one account.
-struct Account<'a> {
-    state: &'a mut ParseState,
-    name: &'a str,
-    key: B256,
+struct GenesisAccountVisitor<'a> {
+    parse_state: &'a mut GenesisParseState,
+    address_text: &'a str,
+    hashed_address: B256,
 }
 
-impl<'de> DeserializeSeed<'de> for Account<'_> {
+impl<'de> DeserializeSeed<'de> for GenesisAccountVisitor<'_> {
     type Value = ();
 
     fn deserialize<D: serde::Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
@@ -350,11 +350,11 @@ impl<'de> DeserializeSeed<'de> for Account<'_> {
     }
 }
 
-impl<'de> Visitor<'de> for Account<'_> {
+impl<'de> Visitor<'de> for GenesisAccountVisitor<'_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the account {}, an object", self.name)
+        write!(f, "the account {}, an object", self.address_text)
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
@@ -362,12 +362,12 @@ impl<'de> Visitor<'de> for Account<'_> {
         while let Some(field) = next_name(&mut map, &fields)? {
             let value = if field == "storage" {
                 // Storage may be of any size, so each slot is metered as an entry of its own.
-                let meter = Rc::clone(&self.state.meter);
-                meter.apart(|| {
-                    map.next_value_seed(Storage {
-                        state: self.state,
-                        name: self.name,
-                        key: &self.key,
+                let meter = Rc::clone(&self.parse_state.meter);
+                meter.without_counting(|| {
+                    map.next_value_seed(GenesisStorageVisitor {
+                        parse_state: self.parse_state,
+                        address_text: self.address_text,
+                        hashed_address: &self.hashed_address,
                     })
                 })?
             } else {
@@ -375,19 +375,19 @@ impl<'de> Visitor<'de> for Account<'_> {
             };
             fields.insert(field, value);
         }
-        self.state.add_account(self.name, &fields)
+        self.parse_state.add_account(self.address_text, &fields)
     }
 }
 
 /// Visits the storage of an account. The slots go to the sorters, so the result is only an empty
 /// object as a placeholder.
-struct Storage<'a> {
-    state: &'a mut ParseState,
-    name: &'a str,
-    key: &'a B256,
+struct GenesisStorageVisitor<'a> {
+    parse_state: &'a mut GenesisParseState,
+    address_text: &'a str,
+    hashed_address: &'a B256,
 }
 
-impl<'de> DeserializeSeed<'de> for Storage<'_> {
+impl<'de> DeserializeSeed<'de> for GenesisStorageVisitor<'_> {
     type Value = Value;
 
     fn deserialize<D: serde::Deserializer<'de>>(self, deserializer: D) -> Result<Value, D::Error> {
@@ -395,11 +395,11 @@ impl<'de> DeserializeSeed<'de> for Storage<'_> {
     }
 }
 
-impl<'de> Visitor<'de> for Storage<'_> {
+impl<'de> Visitor<'de> for GenesisStorageVisitor<'_> {
     type Value = Value;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the storage of {}, an object", self.name)
+        write!(f, "the storage of {}, an object", self.address_text)
     }
 
     fn visit_unit<E: Error>(self) -> Result<Value, E> {
@@ -407,11 +407,12 @@ impl<'de> Visitor<'de> for Storage<'_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Value, A::Error> {
-        self.state.next_entry();
+        self.parse_state.next_entry();
         while let Some(slot) = map.next_key::<String>()? {
             let value = next_value(&mut map)?;
-            self.state.add_slot((self.name, self.key), &slot, &value)?;
-            self.state.next_entry();
+            self.parse_state
+                .add_slot((self.address_text, self.hashed_address), &slot, &value)?;
+            self.parse_state.next_entry();
         }
         Ok(Value::Object(Map::new()))
     }

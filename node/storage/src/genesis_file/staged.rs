@@ -7,11 +7,11 @@ use std::{
     path::Path,
 };
 
-use axolotl_files::{At, remove_if_there, write_atomic};
+use axolotl_files::{At, remove_if_exists, write_atomic};
 use axolotl_large_genesis::staged::{RECORD, TEXT};
 use axolotl_ledger::TemplateFile;
 
-use super::{GenesisFileError, GenesisFileFault, at, template};
+use super::{GenesisFileError, GenesisFileFault, fault_with_path, template};
 
 /// Reads a template, and writes its accounts to `directory`. `now` is in seconds since 1970.
 ///
@@ -23,7 +23,7 @@ pub fn stage(path: &Path, directory: &Path, now: u64) -> Result<TemplateFile, Ge
         let record_path = directory.join(RECORD);
 
         // The record describes the text, so it is removed first and written last.
-        remove_if_there(&record_path)?;
+        remove_if_exists(&record_path)?;
 
         let mut out = BufWriter::new(File::create(&text_path).at("create", &text_path)?);
         let mut write = |part: &[u8]| out.write_all(part).at("write", &text_path);
@@ -36,7 +36,7 @@ pub fn stage(path: &Path, directory: &Path, now: u64) -> Result<TemplateFile, Ge
         Ok(file)
     };
 
-    stage().map_err(|why| at(path, why))
+    stage().map_err(|why| fault_with_path(path, why))
 }
 
 #[cfg(test)]

@@ -4,16 +4,16 @@ use std::{fs, io::BufReader, path::Path};
 
 use axolotl_common::{Hash, genesis::MAX_TEMPLATE_BYTES};
 use axolotl_large_genesis::staged::StagedAccounts;
-use axolotl_ledger::{StreamedAlloc, TemplateFile};
+use axolotl_ledger::{StreamedAllocSummary, TemplateFile};
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::Value;
 
 use super::{
-    BATCH_BYTES, GenesisFileError, GenesisFileFault, accounts, at,
+    BATCH_BYTES, GenesisFileError, GenesisFileFault, accounts,
     canonical::{self, Sink},
-    open, parse,
+    fault_with_path, open, parse,
 };
-use crate::sorter::Sorter;
+use crate::sorter::ExternalSorter;
 
 /// Returns whether a template or genesis is so large that it must be read as a stream.
 pub fn is_large(path: &Path) -> bool {
@@ -50,7 +50,8 @@ pub fn read_large_template(
     scratch: &Path,
     now: u64,
 ) -> Result<TemplateFile, GenesisFileError> {
-    let (file, _) = read(path, scratch, now, &mut |_| Ok(())).map_err(|why| at(path, why))?;
+    let (file, _) =
+        read(path, scratch, now, &mut |_| Ok(())).map_err(|why| fault_with_path(path, why))?;
     Ok(file)
 }
 
@@ -62,19 +63,19 @@ pub(super) fn read(
     now: u64,
     out: Sink<'_>,
 ) -> Result<(TemplateFile, StagedAccounts), GenesisFileFault> {
-    let sorter = || Sorter::new(scratch);
+    let sorter = || ExternalSorter::new(scratch);
     let mut parsed = parse::parse(open(path)?, sorter(), Some(sorter()))?;
-    if let Some(field) = parsed.unknown_field {
+    if let Some(field) = parsed.first_unknown_field {
         return Err(GenesisFileFault::UnknownField { field });
     }
 
     let texts = parsed
-        .texts
+        .account_texts
         .expect("the parser returns the sorter that it got");
-    let alloc = StreamedAlloc {
-        text: canonical::write_accounts(texts, out)?,
-        state_root: accounts::build(parsed.accounts.sorted()?, BATCH_BYTES, &mut |_| Ok(()))?,
-        has_roles: parsed.has_roles,
+    let alloc = StreamedAllocSummary {
+        hashed_text_prefix: canonical::write_accounts(texts, out)?,
+        state_root: accounts::build(parsed.state_entries.sorted()?, BATCH_BYTES, &mut |_| Ok(()))?,
+        has_permissions_contract: parsed.has_permissions_contract,
         standard_contracts: parsed.standard_contracts,
     };
 
@@ -83,9 +84,9 @@ pub(super) fn read(
         .map_err(|error| GenesisFileFault::Template(Box::new(error)))?;
 
     let staged = StagedAccounts {
-        text: alloc.text,
+        text: alloc.hashed_text_prefix,
         state_root: Hash(alloc.state_root.0),
-        funds: parsed.funds,
+        funds: parsed.balance_totals,
     };
     Ok((file, staged))
 }

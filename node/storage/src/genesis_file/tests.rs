@@ -10,7 +10,7 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::state_store::StateHistory;
+use crate::state_store::StateHistoryRetention;
 
 /// The text of a document with these members of `alloc`. The fields begin with the one at `first`.
 fn document(accounts: &[String], first: usize) -> String {
@@ -40,7 +40,7 @@ fn document(accounts: &[String], first: usize) -> String {
 fn in_memory(text: &str) -> (B256, MemoryState) {
     let document = GenesisDocument::parse(text.as_bytes()).unwrap();
     let (spec, diff) = ChainSpec::from_document(document).unwrap();
-    (spec.genesis_hash_block(), MemoryState::from_diff(&diff))
+    (spec.genesis_block_hash(), MemoryState::from_diff(&diff))
 }
 
 /// Reads a text as a stream, with runs and batches of a few bytes.
@@ -48,26 +48,32 @@ fn streamed(text: &str, bytes: usize) -> Result<(B256, MemoryState), GenesisFile
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("genesis.json");
     fs::write(&path, text).unwrap();
-    let sorter = || Sorter::with_runs(directory.path(), bytes);
+    let sorter = || ExternalSorter::with_runs(directory.path(), bytes);
     let head = read_with(&path, &sorter)?;
     let summary = head.summary().unwrap();
     assert_eq!(summary.check().unwrap(), head.document);
-    let excerpt =
-        axolotl_common::genesis::GenesisExcerpt::of(&head.document, head.accounts.as_ref());
+    let excerpt = axolotl_common::genesis::GenesisExcerpt::of(
+        &head.document,
+        head.hashed_text_prefix.as_ref(),
+    );
     assert_eq!(excerpt.unwrap().document().unwrap(), head.document);
     let mut state = MemoryState::default();
     let read = parse::parse(open(&path)?, sorter(), None)?;
     let mut batches = 0;
-    let root = accounts::build(read.accounts.sorted()?, bytes, &mut |diff: &StateDiff| {
-        batches += 1;
-        state.apply(diff);
-        Ok(())
-    })?;
+    let root = accounts::build(
+        read.state_entries.sorted()?,
+        bytes,
+        &mut |diff: &StateDiff| {
+            batches += 1;
+            state.apply(diff);
+            Ok(())
+        },
+    )?;
     assert_eq!(root, head.state_root);
     let is_large = text.len() > 100 * bytes;
     assert!(batches > usize::from(is_large), "{batches} batches");
     let spec = ChainSpec::with_state_root(head.document, root).unwrap();
-    Ok((spec.genesis_hash_block(), state))
+    Ok((spec.genesis_block_hash(), state))
 }
 
 /// A member of `alloc`, spelled in one of several ways, with its fields in no order.
@@ -147,18 +153,18 @@ fn many_accounts_reach_the_store_in_batches() {
     let path = directory.path().join("genesis.json");
     fs::write(&path, text).unwrap();
     let state = directory.path().join("state");
-    let store = StateStore::open(&state, 1 << 20, StateHistory::All).unwrap();
+    let store = StateStore::open(&state, 1 << 20, StateHistoryRetention::All).unwrap();
     assert_eq!(store.copy_progress().unwrap(), None);
     let root = load_genesis(&path, directory.path(), &store).unwrap();
-    let (checkpoint, base) = store.base().unwrap();
+    let (checkpoint, base) = store.checkpoint_view().unwrap();
     assert_eq!(checkpoint, None);
     assert!(store.copy_progress().unwrap().is_some());
     assert_eq!(stored_root(&base).unwrap(), root);
     assert_eq!(stored_root(&expected).unwrap(), root);
     let head = read_genesis(&path, directory.path()).unwrap();
-    assert_eq!(head.funds.accounts, 19_999);
-    assert_eq!(head.funds.wei, U256::from(19_999u64 * 10_000));
-    assert!(!head.funds.has_dev_accounts);
+    assert_eq!(head.balance_totals.accounts, 19_999);
+    assert_eq!(head.balance_totals.wei, U256::from(19_999u64 * 10_000));
+    assert!(!head.balance_totals.has_dev_accounts);
 }
 
 #[test]
@@ -284,7 +290,7 @@ fn a_file_that_is_too_large_is_not_read() {
 }
 
 #[test]
-fn a_summary_holds_the_fields_of_its_document_and_no_others() {
+fn a_genesis_summary_with_changed_or_added_fields_is_refused() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("genesis.json");
     let accounts = [1, 2, 3].map(|number| member(number, r#"{"balance": "7"}"#));
@@ -307,7 +313,7 @@ fn a_summary_holds_the_fields_of_its_document_and_no_others() {
         *changed.pointer_mut(place).unwrap() = value;
         let fault = check(&changed).unwrap_err();
         assert!(
-            matches!(fault, SummaryFault::OtherFields(_)),
+            matches!(fault, GenesisSummaryFault::OtherFields(_)),
             "{place}: {fault}"
         );
     }
@@ -346,9 +352,16 @@ fn a_genesis_of_the_first_release_opens_but_starts_no_new_chain() {
         let head = read_genesis(&path, scratch).unwrap();
         let canonical = serde_json::from_str::<Value>(&text).unwrap().to_string();
         assert_eq!(head.document.hash(), Hash::sha256(canonical.as_bytes()));
-        assert_eq!((head.state_root, head.funds.wei), (root, U256::from(7)));
-        let store = StateStore::open(&scratch.join("state"), 1 << 20, StateHistory::All).unwrap();
+        assert_eq!(
+            (head.state_root, head.balance_totals.wei),
+            (root, U256::from(7))
+        );
+        let store =
+            StateStore::open(&scratch.join("state"), 1 << 20, StateHistoryRetention::All).unwrap();
         assert_eq!(load_genesis(&path, scratch, &store).unwrap(), root);
-        assert_eq!(stored_root(&store.base().unwrap().1).unwrap(), root);
+        assert_eq!(
+            stored_root(&store.checkpoint_view().unwrap().1).unwrap(),
+            root
+        );
     }
 }

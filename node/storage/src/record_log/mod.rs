@@ -38,18 +38,18 @@ use std::{
 use axolotl_files::{At, FileError, sync_dir};
 use parking_lot::RwLock;
 
-use super::access::{Access, DataFile};
+use super::access::{DataFile, DiskAccess};
 
 mod reader;
 mod segment;
 #[cfg(test)]
 mod tests;
 
-pub use reader::{Item, LogReader, Records};
+pub use reader::{LogScan, LogScanItem, RecordLogReader};
 pub use segment::RECORD_HEADER_BYTES;
 use segment::{
-    SEGMENT_HEADER_BYTES, ScanStep, Segment, checksum, create_segment, find_record, list_segments,
-    marker, open_for_writing, record_end, scan_step, truncate, was_durable,
+    LogSegment, SEGMENT_HEADER_BYTES, ScanStep, checksum, create_segment, find_record,
+    list_segments, marker, open_for_writing, record_end, scan_step, truncate, was_durable,
 };
 
 /// Once the write buffer exceeds this size, it is written without waiting for the next sync, and
@@ -62,18 +62,18 @@ const SLOW_SYNC_THRESHOLD: Duration = Duration::from_millis(200);
 
 /// How a log is opened.
 #[derive(Clone, Copy, Debug)]
-pub struct LogOptions {
+pub struct RecordLogOptions {
     /// A segment that would grow beyond this is closed and a new one started.
-    pub segment_bytes: u64,
+    pub max_segment_bytes: u64,
     /// Largest payload of a record.
     pub max_record_bytes: usize,
     /// Whether writes reach the disk.
-    pub access: Access,
+    pub access: DiskAccess,
 }
 
 /// An error of an operation on the log.
 #[derive(Debug, thiserror::Error)]
-pub enum LogError {
+pub enum RecordLogError {
     /// A file operation failed. If it was a write, the log refuses all further use.
     #[error(transparent)]
     File(#[from] FileError),
@@ -105,7 +105,7 @@ pub enum LogError {
     },
 }
 
-impl LogError {
+impl RecordLogError {
     /// Returns whether the process must end, because the state on disk is unknown.
     pub fn is_fatal(&self) -> bool {
         matches!(self, Self::File(_) | Self::Write(_) | Self::Refused(_))
@@ -114,27 +114,27 @@ impl LogError {
 
 /// A range of bytes in the log that cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Stretch {
+pub struct UnreadableRange {
     /// The segment.
-    pub path: PathBuf,
+    pub segment_path: PathBuf,
     /// Position in the log.
-    pub position: u64,
+    pub log_position: u64,
     /// The length of the range.
-    pub bytes: u64,
+    pub length_bytes: u64,
 }
 
 /// The problems that were found while opening a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct OpenReport {
+pub struct LogOpenReport {
     /// The torn tail that was cut.
-    pub cut: Option<Stretch>,
+    pub truncated_tail: Option<UnreadableRange>,
     /// Damage in the part that was scanned.
-    pub damage: Vec<Stretch>,
+    pub damaged_ranges: Vec<UnreadableRange>,
 }
 
 /// A record read from the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Record {
+pub struct RecordLogEntry {
     /// Position in the log.
     pub position: u64,
     /// The appended payload.
@@ -145,15 +145,15 @@ pub struct Record {
 #[derive(Debug)]
 pub struct RecordLog {
     dir: PathBuf,
-    options: LogOptions,
-    reader: LogReader,
+    options: RecordLogOptions,
+    reader: RecordLogReader,
     /// The segment to which records are appended.
-    active: Arc<Segment>,
-    file: Arc<DataFile>,
+    active_segment: Arc<LogSegment>,
+    active_file: Arc<DataFile>,
     /// Position up to which everything is on disk.
     durable_position: u64,
     /// Records that are not written yet.
-    buffer: Vec<u8>,
+    write_buffer: Vec<u8>,
     /// The failed write or sync after which the log refuses all further use.
     fatal_error: Option<Arc<FileError>>,
 }
@@ -168,27 +168,29 @@ impl RecordLog {
     /// When a file operation fails. Damage is not an error: it is listed in the report.
     pub fn open(
         dir: &Path,
-        options: LogOptions,
+        options: RecordLogOptions,
         scan_from: u64,
-        visit: &mut dyn FnMut(Record),
-    ) -> Result<(Self, OpenReport), LogError> {
+        visit: &mut dyn FnMut(RecordLogEntry),
+    ) -> Result<(Self, LogOpenReport), RecordLogError> {
         options.access.create_dir(dir)?;
         let mut segments = list_segments(dir)?;
-        let mut report = OpenReport::default();
+        let mut report = LogOpenReport::default();
 
         for segment in segments.values() {
-            let is_last = Some(&segment.base) == segments.keys().next_back();
+            let is_last = Some(&segment.start_position) == segments.keys().next_back();
             if segment.end() <= scan_from && !is_last {
                 continue;
             }
             if segment.salt.is_none() {
-                report.damage.push(segment.stretch(0, segment.len()));
+                report
+                    .damaged_ranges
+                    .push(segment.stretch(0, segment.len()));
                 continue;
             }
 
             let file = segment.open()?;
             let mut offset = scan_from
-                .saturating_sub(segment.base)
+                .saturating_sub(segment.start_position)
                 .max(SEGMENT_HEADER_BYTES);
             if offset > segment.len() {
                 // The log ends before `scan_from`, so scan the whole of its last segment.
@@ -203,8 +205,8 @@ impl RecordLog {
                         record,
                     } => {
                         offset = record_end(record_offset, &record.payload);
-                        visit(Record {
-                            position: segment.base + record_offset,
+                        visit(RecordLogEntry {
+                            position: segment.start_position + record_offset,
                             payload: record.payload,
                         });
                     }
@@ -212,7 +214,7 @@ impl RecordLog {
                         let is_torn_tail = is_last
                             && !was_durable(&file, segment, from, options.max_record_bytes)?;
                         if is_torn_tail {
-                            report.cut = Some(segment.stretch(from, segment.len()));
+                            report.truncated_tail = Some(segment.stretch(from, segment.len()));
                             truncate(segment, from, options.access)?;
                             break;
                         }
@@ -220,7 +222,7 @@ impl RecordLog {
                         // This is damage: report it, and resume at the next readable record.
                         let next = find_record(&file, segment, from + 1, options.max_record_bytes)?;
                         offset = next.unwrap_or(segment.len());
-                        report.damage.push(segment.stretch(from, offset));
+                        report.damaged_ranges.push(segment.stretch(from, offset));
                     }
                 }
             }
@@ -233,37 +235,37 @@ impl RecordLog {
         };
         let (active, file) = open_for_writing(&newest, options.access)?;
         file.sync_data().at("sync", &active.path)?;
-        segments.insert(active.base, Arc::clone(&active));
+        segments.insert(active.start_position, Arc::clone(&active));
 
         let log = Self {
             dir: dir.to_owned(),
             options,
             durable_position: active.end(),
-            reader: LogReader {
+            reader: RecordLogReader {
                 segments: Arc::new(RwLock::new(segments)),
                 max_record_bytes: options.max_record_bytes,
             },
-            active,
-            file,
-            buffer: Vec::new(),
+            active_segment: active,
+            active_file: file,
+            write_buffer: Vec::new(),
             fatal_error: None,
         };
         Ok((log, report))
     }
 
     /// Returns a reader.
-    pub fn reader(&self) -> LogReader {
+    pub fn reader(&self) -> RecordLogReader {
         self.reader.clone()
     }
 
     /// Returns the position after the last record that was written to the file.
     pub fn end(&self) -> u64 {
-        self.active.end()
+        self.active_segment.end()
     }
 
     /// Returns the position of the first byte of the active segment, to which records are appended.
-    pub fn segment(&self) -> u64 {
-        self.active.base
+    pub fn active_segment_start(&self) -> u64 {
+        self.active_segment.start_position
     }
 
     /// Returns the position up to which everything is on disk.
@@ -275,8 +277,8 @@ impl RecordLog {
     /// not durable before [`Self::sync`].
     ///
     /// # Errors
-    /// [`LogError::Size`] leaves the log as it was; every other error is fatal.
-    pub fn append(&mut self, parts: &[&[u8]]) -> Result<u64, LogError> {
+    /// [`RecordLogError::Size`] leaves the log as it was; every other error is fatal.
+    pub fn append(&mut self, parts: &[&[u8]]) -> Result<u64, RecordLogError> {
         let position = self.append_buffered(parts)?;
         self.write_buffer()?;
         Ok(position)
@@ -288,63 +290,64 @@ impl RecordLog {
     ///
     /// # Errors
     /// As [`Self::append`].
-    pub fn append_buffered(&mut self, parts: &[&[u8]]) -> Result<u64, LogError> {
+    pub fn append_buffered(&mut self, parts: &[&[u8]]) -> Result<u64, RecordLogError> {
         self.check_usable()?;
         let bytes: usize = parts.iter().map(|part| part.len()).sum();
         let max = self.options.max_record_bytes.min(u32::MAX as usize);
         if bytes == 0 || bytes > max {
-            return Err(LogError::Size { bytes, max });
+            return Err(RecordLogError::Size { bytes, max });
         }
 
         // An empty segment takes any record, even one that exceeds the segment size.
         let record_bytes = RECORD_HEADER_BYTES + bytes as u64;
-        let used_bytes = self.active.len() + self.buffer.len() as u64;
+        let used_bytes = self.active_segment.len() + self.write_buffer.len() as u64;
         let has_records = used_bytes > SEGMENT_HEADER_BYTES;
-        if has_records && used_bytes + record_bytes > self.options.segment_bytes {
+        if has_records && used_bytes + record_bytes > self.options.max_segment_bytes {
             self.sync()?;
-            self.begin_segment(self.active.end())?;
+            self.begin_segment(self.active_segment.end())?;
         }
 
         // Encode the record with a zero checksum, which is filled in below.
-        let salt = self.active.salt.unwrap_or_default();
-        let start = self.buffer.len();
-        self.buffer.extend_from_slice(&marker(salt));
-        self.buffer.extend_from_slice(&[0; 4]);
-        self.buffer.extend_from_slice(&(bytes as u32).to_le_bytes());
-        self.buffer
+        let salt = self.active_segment.salt.unwrap_or_default();
+        let start = self.write_buffer.len();
+        self.write_buffer.extend_from_slice(&marker(salt));
+        self.write_buffer.extend_from_slice(&[0; 4]);
+        self.write_buffer
+            .extend_from_slice(&(bytes as u32).to_le_bytes());
+        self.write_buffer
             .extend_from_slice(&self.durable_position.to_le_bytes());
         for part in parts {
-            self.buffer.extend_from_slice(part);
+            self.write_buffer.extend_from_slice(part);
         }
 
-        let record = &mut self.buffer[start..];
+        let record = &mut self.write_buffer[start..];
         let (header, payload) = record.split_at(RECORD_HEADER_BYTES as usize);
         let crc = checksum(salt, &header[8..], payload);
         record[4..8].copy_from_slice(&crc.to_le_bytes());
 
-        let position = self.active.end() + start as u64;
-        if self.buffer.len() > MAX_BUFFER_BYTES {
+        let position = self.active_segment.end() + start as u64;
+        if self.write_buffer.len() > MAX_BUFFER_BYTES {
             self.write_buffer()?;
         }
         Ok(position)
     }
 
     /// Writes the buffered records to the active segment.
-    fn write_buffer(&mut self) -> Result<(), LogError> {
-        if self.buffer.is_empty() {
+    fn write_buffer(&mut self) -> Result<(), RecordLogError> {
+        if self.write_buffer.is_empty() {
             return Ok(());
         }
 
-        let offset = self.active.len();
-        let written = self.file.write_all_at(&self.buffer, offset);
+        let offset = self.active_segment.len();
+        let written = self.active_file.write_all_at(&self.write_buffer, offset);
         self.refuse_on_error(written, "write")?;
-        let end = offset + self.buffer.len() as u64;
-        self.active.len.store(end, Ordering::Release);
+        let end = offset + self.write_buffer.len() as u64;
+        self.active_segment.valid_len.store(end, Ordering::Release);
 
-        if self.buffer.capacity() > MAX_BUFFER_BYTES {
-            self.buffer = Vec::new();
+        if self.write_buffer.capacity() > MAX_BUFFER_BYTES {
+            self.write_buffer = Vec::new();
         } else {
-            self.buffer.clear();
+            self.write_buffer.clear();
         }
         Ok(())
     }
@@ -353,13 +356,13 @@ impl RecordLog {
     ///
     /// # Errors
     /// Every error is fatal.
-    pub fn sync(&mut self) -> Result<(), LogError> {
+    pub fn sync(&mut self) -> Result<(), RecordLogError> {
         self.check_usable()?;
         self.write_buffer()?;
 
-        if self.durable_position < self.active.end() {
+        if self.durable_position < self.active_segment.end() {
             let started_at = Instant::now();
-            let synced = self.file.sync_data();
+            let synced = self.active_file.sync_data();
             self.refuse_on_error(synced, "sync")?;
 
             let took = started_at.elapsed();
@@ -368,7 +371,7 @@ impl RecordLog {
                 let took_ms = took.as_millis();
                 tracing::warn!(%log, took_ms, "slow fsync is delaying votes; check what else writes to this disk");
             }
-            self.durable_position = self.active.end();
+            self.durable_position = self.active_segment.end();
         }
         Ok(())
     }
@@ -377,21 +380,24 @@ impl RecordLog {
     ///
     /// # Errors
     /// When a file cannot be removed.
-    pub fn drop_below(&mut self, position: u64) -> Result<(), LogError> {
+    pub fn drop_below(&mut self, position: u64) -> Result<(), RecordLogError> {
         let old_segments: Vec<_> = self
             .reader
             .snapshot()
             .into_iter()
-            .filter(|segment| segment.end() <= position && segment.base != self.active.base)
+            .filter(|segment| {
+                segment.end() <= position
+                    && segment.start_position != self.active_segment.start_position
+            })
             .collect();
-        if old_segments.is_empty() || self.options.access == Access::ReadOnly {
+        if old_segments.is_empty() || self.options.access == DiskAccess::ReadOnly {
             return Ok(());
         }
 
         for segment in &old_segments {
             fs::remove_file(&segment.path).at("remove", &segment.path)?;
             let mut segments = self.reader.segments.write();
-            segments.remove(&segment.base);
+            segments.remove(&segment.start_position);
         }
         Ok(sync_dir(&self.dir)?)
     }
@@ -402,7 +408,7 @@ impl RecordLog {
     ///
     /// # Errors
     /// Every error is fatal.
-    pub fn skip_to(&mut self, position: u64) -> Result<(), LogError> {
+    pub fn skip_to(&mut self, position: u64) -> Result<(), RecordLogError> {
         self.sync()?;
         if position > self.end() {
             self.begin_segment(position)?;
@@ -411,7 +417,7 @@ impl RecordLog {
     }
 
     /// Closes the active segment, and starts a new one at position `base`.
-    fn begin_segment(&mut self, base: u64) -> Result<(), LogError> {
+    fn begin_segment(&mut self, base: u64) -> Result<(), RecordLogError> {
         let access = self.options.access;
         let next = create_segment(&self.dir, base, access)
             .and_then(|segment| open_for_writing(&segment, access));
@@ -421,26 +427,26 @@ impl RecordLog {
         };
 
         // The closed segment reaches up to `base`, so that a skipped gap reads as damage.
-        let closed = Arc::new(Segment {
-            base: self.active.base,
-            path: self.active.path.clone(),
-            salt: self.active.salt,
-            len: AtomicU64::new(base - self.active.base),
+        let closed = Arc::new(LogSegment {
+            start_position: self.active_segment.start_position,
+            path: self.active_segment.path.clone(),
+            salt: self.active_segment.salt,
+            valid_len: AtomicU64::new(base - self.active_segment.start_position),
             // A read-only log keeps its writes in an overlay, which would be lost with the handle.
             file: self
-                .active
+                .active_segment
                 .file
                 .clone()
-                .filter(|_| access == Access::ReadOnly),
+                .filter(|_| access == DiskAccess::ReadOnly),
         });
         let mut segments = self.reader.segments.write();
-        segments.insert(closed.base, closed);
-        segments.insert(segment.base, Arc::clone(&segment));
+        segments.insert(closed.start_position, closed);
+        segments.insert(segment.start_position, Arc::clone(&segment));
         drop(segments);
 
         self.durable_position = segment.end();
-        self.active = segment;
-        self.file = file;
+        self.active_segment = segment;
+        self.active_file = file;
         Ok(())
     }
 
@@ -449,16 +455,16 @@ impl RecordLog {
     ///
     /// # Errors
     /// When the segment cannot be opened.
-    pub fn break_writes(&mut self) -> Result<(), LogError> {
-        let file = File::open(&self.active.path).at("open", &self.active.path)?;
-        self.file = Arc::new(DataFile::Direct(file));
+    pub fn break_writes(&mut self) -> Result<(), RecordLogError> {
+        let file = File::open(&self.active_segment.path).at("open", &self.active_segment.path)?;
+        self.active_file = Arc::new(DataFile::Direct(file));
         Ok(())
     }
 
     /// Fails if an earlier write or sync failed.
-    fn check_usable(&self) -> Result<(), LogError> {
+    fn check_usable(&self) -> Result<(), RecordLogError> {
         match &self.fatal_error {
-            Some(why) => Err(LogError::Refused(Arc::clone(why))),
+            Some(why) => Err(RecordLogError::Refused(Arc::clone(why))),
             None => Ok(()),
         }
     }
@@ -468,16 +474,16 @@ impl RecordLog {
         &mut self,
         result: io::Result<()>,
         action: &'static str,
-    ) -> Result<(), LogError> {
+    ) -> Result<(), RecordLogError> {
         result
-            .at(action, &self.active.path)
+            .at(action, &self.active_segment.path)
             .map_err(|error| self.refuse(error))
     }
 
     /// Makes the log refuse all further use because of `error`.
-    fn refuse(&mut self, error: FileError) -> LogError {
+    fn refuse(&mut self, error: FileError) -> RecordLogError {
         let error = Arc::new(error);
         self.fatal_error = Some(Arc::clone(&error));
-        LogError::Write(error)
+        RecordLogError::Write(error)
     }
 }

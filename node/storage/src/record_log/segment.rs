@@ -15,8 +15,8 @@ use std::{
 use axolotl_common::crypto::random_bytes;
 use axolotl_files::{At, FileError, write_atomic};
 
-use super::{LogError, Stretch};
-use crate::access::{Access, DataFile};
+use super::{RecordLogError, UnreadableRange};
+use crate::access::{DataFile, DiskAccess};
 
 const MAGIC: [u8; 8] = *b"AXLOTLG1";
 pub(super) const SEGMENT_HEADER_BYTES: u64 = 32;
@@ -28,19 +28,19 @@ const SEARCH_CHUNK_BYTES: usize = 64 << 10;
 
 /// One file of a log.
 #[derive(Debug)]
-pub(super) struct Segment {
+pub(super) struct LogSegment {
     /// The position in the log of the file's first byte.
-    pub(super) base: u64,
+    pub(super) start_position: u64,
     pub(super) path: PathBuf,
     /// `None` if the header is unreadable, which makes the whole segment unreadable.
     pub(super) salt: Option<u64>,
     /// Length of the valid part of the file.
-    pub(super) len: AtomicU64,
+    pub(super) valid_len: AtomicU64,
     /// The open file of the active segment. Other segments are opened for each read.
     pub(super) file: Option<Arc<DataFile>>,
 }
 
-impl Segment {
+impl LogSegment {
     pub(super) fn open(&self) -> Result<Arc<DataFile>, FileError> {
         match &self.file {
             Some(file) => Ok(Arc::clone(file)),
@@ -52,28 +52,28 @@ impl Segment {
     }
 
     pub(super) fn len(&self) -> u64 {
-        self.len.load(Ordering::Acquire)
+        self.valid_len.load(Ordering::Acquire)
     }
 
     pub(super) fn end(&self) -> u64 {
-        self.base + self.len()
+        self.start_position + self.len()
     }
 
-    pub(super) fn damaged(&self, offset: u64, why: &'static str) -> LogError {
-        LogError::Damaged {
+    pub(super) fn damaged(&self, offset: u64, why: &'static str) -> RecordLogError {
+        RecordLogError::Damaged {
             path: self.path.clone(),
-            position: self.base + offset,
+            position: self.start_position + offset,
             offset,
             why,
         }
     }
 
     /// Returns the range of the log between two offsets in this segment.
-    pub(super) fn stretch(&self, from: u64, to: u64) -> Stretch {
-        Stretch {
-            path: self.path.clone(),
-            position: self.base + from,
-            bytes: to.saturating_sub(from),
+    pub(super) fn stretch(&self, from: u64, to: u64) -> UnreadableRange {
+        UnreadableRange {
+            segment_path: self.path.clone(),
+            log_position: self.start_position + from,
+            length_bytes: to.saturating_sub(from),
         }
     }
 }
@@ -106,7 +106,7 @@ pub(super) fn le64(bytes: &[u8]) -> u64 {
 /// Reads the record at `offset` of a segment. The inner error says why there is none.
 pub(super) fn read_record(
     file: &DataFile,
-    segment: &Segment,
+    segment: &LogSegment,
     offset: u64,
     max_record_bytes: usize,
 ) -> Result<Result<RawRecord, &'static str>, FileError> {
@@ -163,7 +163,7 @@ pub(super) fn short_read<T>(
 /// Returns the offset of the first readable record at or after `from`.
 pub(super) fn find_record(
     file: &DataFile,
-    segment: &Segment,
+    segment: &LogSegment,
     from: u64,
     max_record_bytes: usize,
 ) -> Result<Option<u64>, FileError> {
@@ -204,7 +204,7 @@ pub(super) enum ScanStep {
 
 pub(super) fn scan_step(
     file: &DataFile,
-    segment: &Segment,
+    segment: &LogSegment,
     offset: u64,
     max_record_bytes: usize,
 ) -> Result<ScanStep, FileError> {
@@ -226,7 +226,7 @@ pub(super) fn record_end(offset: u64, payload: &[u8]) -> u64 {
 /// Returns whether a later record proves that the bytes at `from` were once durable.
 pub(super) fn was_durable(
     file: &DataFile,
-    segment: &Segment,
+    segment: &LogSegment,
     from: u64,
     max_record_bytes: usize,
 ) -> Result<bool, FileError> {
@@ -235,7 +235,7 @@ pub(super) fn was_durable(
         let Ok(record) = read_record(file, segment, offset, max_record_bytes)? else {
             return Ok(false);
         };
-        if record.durable_position > segment.base + from {
+        if record.durable_position > segment.start_position + from {
             return Ok(true);
         }
         search_from = record_end(offset, &record.payload);
@@ -244,8 +244,12 @@ pub(super) fn was_durable(
 }
 
 /// Shortens a segment durably. With read-only access, the file itself stays as it is.
-pub(super) fn truncate(segment: &Segment, new_len: u64, access: Access) -> Result<(), FileError> {
-    access.change(|| {
+pub(super) fn truncate(
+    segment: &LogSegment,
+    new_len: u64,
+    access: DiskAccess,
+) -> Result<(), FileError> {
+    access.if_writable(|| {
         let file = OpenOptions::new()
             .write(true)
             .open(&segment.path)
@@ -253,7 +257,7 @@ pub(super) fn truncate(segment: &Segment, new_len: u64, access: Access) -> Resul
         file.set_len(new_len).at("cut", &segment.path)?;
         file.sync_all().at("sync", &segment.path)
     })?;
-    segment.len.store(new_len, Ordering::Release);
+    segment.valid_len.store(new_len, Ordering::Release);
     Ok(())
 }
 
@@ -264,8 +268,8 @@ pub(super) fn segment_path(dir: &Path, base: u64) -> PathBuf {
 pub(super) fn create_segment(
     dir: &Path,
     base: u64,
-    access: Access,
-) -> Result<Arc<Segment>, FileError> {
+    access: DiskAccess,
+) -> Result<Arc<LogSegment>, FileError> {
     let salt = u64::from_le_bytes(random_bytes());
     let mut header = [0; SEGMENT_HEADER_BYTES as usize];
     header[..8].copy_from_slice(&MAGIC);
@@ -275,36 +279,36 @@ pub(super) fn create_segment(
     header[24..28].copy_from_slice(&crc.to_le_bytes());
 
     let path = segment_path(dir, base);
-    access.change(|| write_atomic(&path, &header))?;
-    Ok(Arc::new(Segment {
-        base,
+    access.if_writable(|| write_atomic(&path, &header))?;
+    Ok(Arc::new(LogSegment {
+        start_position: base,
         path,
         salt: Some(salt),
-        len: AtomicU64::new(SEGMENT_HEADER_BYTES),
+        valid_len: AtomicU64::new(SEGMENT_HEADER_BYTES),
         file: None,
     }))
 }
 
 pub(super) fn open_for_writing(
-    segment: &Segment,
-    access: Access,
-) -> Result<(Arc<Segment>, Arc<DataFile>), FileError> {
+    segment: &LogSegment,
+    access: DiskAccess,
+) -> Result<(Arc<LogSegment>, Arc<DataFile>), FileError> {
     let file = access
         .open(&segment.path)
         .map(Arc::new)
         .at("open", &segment.path)?;
-    let segment = Segment {
-        base: segment.base,
+    let segment = LogSegment {
+        start_position: segment.start_position,
         path: segment.path.clone(),
         salt: segment.salt,
-        len: AtomicU64::new(segment.len()),
+        valid_len: AtomicU64::new(segment.len()),
         file: Some(Arc::clone(&file)),
     };
     Ok((Arc::new(segment), file))
 }
 
 /// Returns the segments in `dir` by the position of their first byte.
-pub(super) fn list_segments(dir: &Path) -> Result<BTreeMap<u64, Arc<Segment>>, FileError> {
+pub(super) fn list_segments(dir: &Path) -> Result<BTreeMap<u64, Arc<LogSegment>>, FileError> {
     let mut segments = BTreeMap::new();
     if !dir.try_exists().at("stat", dir)? {
         return Ok(segments);
@@ -321,11 +325,11 @@ pub(super) fn list_segments(dir: &Path) -> Result<BTreeMap<u64, Arc<Segment>>, F
             let file = File::open(&path).at("open", &path)?;
             let len = file.metadata().at("stat", &path)?.len();
             let salt = read_salt(&file, &path, base)?;
-            let segment = Segment {
-                base,
+            let segment = LogSegment {
+                start_position: base,
                 path,
                 salt,
-                len: AtomicU64::new(len),
+                valid_len: AtomicU64::new(len),
                 file: None,
             };
             segments.insert(base, Arc::new(segment));
@@ -339,7 +343,7 @@ pub(super) fn list_segments(dir: &Path) -> Result<BTreeMap<u64, Arc<Segment>>, F
         if let [base, next] = pair
             && let Some(segment) = segments.get(base)
         {
-            segment.len.store(next - base, Ordering::Release);
+            segment.valid_len.store(next - base, Ordering::Release);
         }
     }
     Ok(segments)

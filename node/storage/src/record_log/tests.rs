@@ -4,13 +4,13 @@ use proptest::prelude::*;
 
 use super::*;
 
-const OPTIONS: LogOptions = LogOptions {
-    access: Access::ReadWrite,
-    segment_bytes: 4 << 10,
+const OPTIONS: RecordLogOptions = RecordLogOptions {
+    access: DiskAccess::ReadWrite,
+    max_segment_bytes: 4 << 10,
     max_record_bytes: 1 << 10,
 };
 
-fn open(dir: &Path) -> (RecordLog, OpenReport, Vec<Vec<u8>>) {
+fn open(dir: &Path) -> (RecordLog, LogOpenReport, Vec<Vec<u8>>) {
     let mut seen = Vec::new();
     let (log, report) =
         RecordLog::open(dir, OPTIONS, 0, &mut |record| seen.push(record.payload)).unwrap();
@@ -52,7 +52,7 @@ fn appended_records_are_read_back_after_reopening() {
     let dir = tempfile::tempdir().unwrap();
     let positions = filled(dir.path(), 100, 10);
     let (mut log, report, seen) = open(dir.path());
-    assert_eq!(report, OpenReport::default());
+    assert_eq!(report, LogOpenReport::default());
     assert_eq!(seen, (0..100).map(payload).collect::<Vec<_>>());
     let (segments, end) = log.reader().bounds();
     assert!(
@@ -84,7 +84,7 @@ fn buffered_records_are_written_together() {
     }
     drop(log);
     let (_, report, seen) = open(dir.path());
-    assert_eq!(report, OpenReport::default());
+    assert_eq!(report, LogOpenReport::default());
     assert_eq!(seen, (0..50).map(payload).collect::<Vec<_>>());
 }
 
@@ -99,7 +99,7 @@ fn a_scan_can_begin_at_a_record() {
         })
         .unwrap();
         assert_eq!(seen, positions[from..]);
-        let items: Vec<_> = LogReader::open(dir.path(), OPTIONS)
+        let items: Vec<_> = RecordLogReader::open(dir.path(), OPTIONS)
             .unwrap()
             .records(positions[from])
             .map(|item| item.unwrap())
@@ -114,7 +114,7 @@ fn empty_and_oversized_records_are_refused() {
     let (mut log, ..) = open(dir.path());
     for bytes in [0, 1025] {
         let error = log.append(&[&vec![1; bytes]]).unwrap_err();
-        assert!(matches!(error, LogError::Size { .. }), "{error}");
+        assert!(matches!(error, RecordLogError::Size { .. }), "{error}");
         assert!(!error.is_fatal());
     }
     log.append(&[&[1; 1024]]).unwrap();
@@ -137,19 +137,23 @@ fn a_torn_tail_is_cut_at_every_byte() {
         let (mut log, report, seen) = open(dir.path());
         let kept = ends.iter().filter(|end| **end <= len as u64).count();
         assert_eq!(seen.len(), kept, "cut at {len}");
-        assert!(report.damage.is_empty(), "cut at {len}: {report:?}");
+        assert!(report.damaged_ranges.is_empty(), "cut at {len}: {report:?}");
         let torn = len as u64
             - if kept == 0 {
                 SEGMENT_HEADER_BYTES
             } else {
                 ends[kept - 1]
             };
-        assert_eq!(report.cut.map_or(0, |cut| cut.bytes), torn, "cut at {len}");
+        assert_eq!(
+            report.truncated_tail.map_or(0, |cut| cut.length_bytes),
+            torn,
+            "cut at {len}"
+        );
         log.append(&[b"next"]).unwrap();
         log.sync().unwrap();
         drop(log);
         let (_, report, seen) = open(dir.path());
-        assert_eq!((report, seen.len()), (OpenReport::default(), kept + 1));
+        assert_eq!((report, seen.len()), (LogOpenReport::default(), kept + 1));
     }
 }
 
@@ -161,7 +165,10 @@ fn a_tail_of_zeros_is_cut() {
     let file = OpenOptions::new().write(true).open(&path).unwrap();
     file.set_len(file.metadata().unwrap().len() + 999).unwrap();
     let (_, report, seen) = open(dir.path());
-    assert_eq!((seen.len(), report.cut.unwrap().bytes), (5, 999));
+    assert_eq!(
+        (seen.len(), report.truncated_tail.unwrap().length_bytes),
+        (5, 999)
+    );
 }
 
 #[test]
@@ -180,20 +187,31 @@ fn each_flipped_byte_is_detected() {
             .rposition(|position| *position <= at as u64);
         match hit {
             // Only for the last record there is no later one that shows that it was durable.
-            Some(7) => assert_eq!((seen.len(), report.cut.is_some()), (7, true), "byte {at}"),
+            Some(7) => assert_eq!(
+                (seen.len(), report.truncated_tail.is_some()),
+                (7, true),
+                "byte {at}"
+            ),
             Some(i) => {
                 let expected: Vec<_> = (0..8).filter(|j| *j != i).map(payload).collect();
                 assert_eq!(seen, expected, "byte {at}");
-                assert_eq!(report.damage.len(), 1, "byte {at}");
-                assert_eq!(report.damage[0].position, positions[i], "byte {at}");
+                assert_eq!(report.damaged_ranges.len(), 1, "byte {at}");
+                assert_eq!(
+                    report.damaged_ranges[0].log_position, positions[i],
+                    "byte {at}"
+                );
                 let error = log.reader().read(positions[i]).unwrap_err();
-                assert!(matches!(error, LogError::Damaged { .. }) && !error.is_fatal());
+                assert!(matches!(error, RecordLogError::Damaged { .. }) && !error.is_fatal());
                 assert_eq!(log.reader().read(positions[7]).unwrap(), payload(7));
             }
             // Bytes 28 to 31 of the header are unused.
             None if at >= 28 => assert_eq!(seen.len(), 8),
             None => {
-                assert_eq!((seen.len(), report.damage.len()), (0, 1), "byte {at}");
+                assert_eq!(
+                    (seen.len(), report.damaged_ranges.len()),
+                    (0, 1),
+                    "byte {at}"
+                );
                 log.append(&[b"goes on in a new segment"]).unwrap();
                 log.sync().unwrap();
                 let (segments, _) = log.reader().bounds();
@@ -215,14 +233,21 @@ fn records_that_were_never_synced_may_be_lost_out_of_order() {
     bytes[positions[6] as usize + 25] ^= 1;
     fs::write(&path, &bytes).unwrap();
     let (_, report, seen) = open(dir.path());
-    assert_eq!((seen.len(), report.damage.len()), (6, 0));
-    assert_eq!(report.cut.unwrap().position, positions[6]);
+    assert_eq!((seen.len(), report.damaged_ranges.len()), (6, 0));
+    assert_eq!(report.truncated_tail.unwrap().log_position, positions[6]);
     // Record 5 was synced before 6 was written.
     let mut bytes = whole;
     bytes[positions[5] as usize + 25] ^= 1;
     fs::write(&path, &bytes).unwrap();
     let (_, report, seen) = open(dir.path());
-    assert_eq!((seen.len(), report.cut, report.damage.len()), (8, None, 1));
+    assert_eq!(
+        (
+            seen.len(),
+            report.truncated_tail,
+            report.damaged_ranges.len()
+        ),
+        (8, None, 1)
+    );
 }
 
 #[test]
@@ -240,7 +265,14 @@ fn a_closed_segment_is_never_cut() {
     let file = OpenOptions::new().write(true).open(&first).unwrap();
     file.set_len(len - 5).unwrap();
     let (_, report, seen) = open(dir.path());
-    assert_eq!((seen.len(), report.cut, report.damage.len()), (59, None, 1));
+    assert_eq!(
+        (
+            seen.len(),
+            report.truncated_tail,
+            report.damaged_ranges.len()
+        ),
+        (59, None, 1)
+    );
 }
 
 #[test]
@@ -256,7 +288,7 @@ fn old_segments_are_dropped_but_never_the_active_one() {
     assert_eq!(log.reader().bounds().0.len(), 1);
     drop(log);
     let (log, report, _) = open(dir.path());
-    assert_eq!(report, OpenReport::default());
+    assert_eq!(report, LogOpenReport::default());
     assert_eq!(log.reader().read(positions[59]).unwrap(), payload(59));
 }
 
@@ -268,8 +300,11 @@ fn after_a_failed_write_nothing_is_accepted() {
     log.sync().unwrap();
     log.break_writes().unwrap();
     assert!(log.append(&[b"two"]).unwrap_err().is_fatal());
-    assert!(matches!(log.append(&[b"three"]), Err(LogError::Refused(_))));
-    assert!(matches!(log.sync(), Err(LogError::Refused(_))));
+    assert!(matches!(
+        log.append(&[b"three"]),
+        Err(RecordLogError::Refused(_))
+    ));
+    assert!(matches!(log.sync(), Err(RecordLogError::Refused(_))));
     drop(log);
     assert_eq!(open(dir.path()).2, vec![b"one".to_vec()]);
 }

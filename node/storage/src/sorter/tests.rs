@@ -2,7 +2,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-fn read_all(sorter: Sorter) -> Vec<Record> {
+fn read_all(sorter: ExternalSorter) -> Vec<Record> {
     let mut sorted = sorter.sorted().unwrap();
     let mut found = Vec::new();
     while let Some(record) = sorted.next().unwrap() {
@@ -21,7 +21,7 @@ proptest! {
         run_bytes in 1..4_000usize,
     ) {
         let directory = tempfile::tempdir().unwrap();
-        let mut sorter = Sorter::with_runs(directory.path(), run_bytes);
+        let mut sorter = ExternalSorter::with_runs(directory.path(), run_bytes);
         for (key, value) in &records {
             sorter.push(key, value).unwrap();
         }
@@ -34,7 +34,7 @@ proptest! {
 
 #[test]
 fn records_that_fit_into_memory_need_no_disk() {
-    let mut sorter = Sorter::new(Path::new("/nowhere"));
+    let mut sorter = ExternalSorter::new(Path::new("/nowhere"));
     for key in [3, 1, 2] {
         sorter.push(&[key], b"value").unwrap();
     }

@@ -3,7 +3,7 @@
 //!
 //! The index is optional. It starts at the height where it was enabled, and grows downwards as
 //! older blocks are fetched, as long as no block is missing in between. From
-//! [`Base::addresses_from`] on, the index is complete.
+//! [`CheckpointView::addresses_from`] on, the index is complete.
 
 use std::ops::Range;
 
@@ -12,7 +12,7 @@ use alloy_primitives::{Address, TxKind};
 use axolotl_ledger::Tx;
 use redb::{ReadOnlyTable, ReadTransaction, ReadableDatabase, ReadableTable, WriteTransaction};
 
-use super::{ENTRY_BYTES, Pending, StateStore, StoreError, base::Base};
+use super::{ENTRY_BYTES, PendingChanges, StateStore, StateStoreError, base::CheckpointView};
 use crate::schema::{ADDRESSES, ADDRESSES_FROM, META, read_height};
 
 /// The position of a transaction: the height of its block, and its index in that block.
@@ -20,14 +20,14 @@ pub type TxPosition = (u64, u32);
 
 /// The end of a range from which transactions are listed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Order {
+pub enum TransactionListOrder {
     /// Descending by position.
     NewestFirst,
     /// Ascending by position.
     OldestFirst,
 }
 
-impl Order {
+impl TransactionListOrder {
     /// Returns the first `max_items` items, in this order, of an ascending sequence.
     pub fn take<T>(
         self,
@@ -61,13 +61,13 @@ fn position_of(key: &AddressKey) -> TxPosition {
 }
 
 /// The table as of one checkpoint.
-pub(super) struct AddressTable {
+pub(super) struct AddressIndexTable {
     table: ReadOnlyTable<&'static AddressKey, ()>,
     /// The lowest height from which the table is complete.
-    complete_from: u64,
+    complete_from_height: u64,
 }
 
-impl AddressTable {
+impl AddressIndexTable {
     /// Opens the table at the checkpoint of `height`. Returns `None` if the node keeps no such
     /// index.
     pub(super) fn open(read: &ReadTransaction, height: u64) -> Result<Option<Self>, redb::Error> {
@@ -83,12 +83,12 @@ impl AddressTable {
             .unwrap_or(height + 1);
         Ok(Some(Self {
             table,
-            complete_from,
+            complete_from_height: complete_from,
         }))
     }
 }
 
-impl Pending {
+impl PendingChanges {
     /// Adds the transactions of one more block to the index by address.
     pub fn index_addresses(&mut self, height: u64, transactions: &[Tx]) {
         for (index, tx) in (0..).zip(transactions) {
@@ -98,8 +98,11 @@ impl Pending {
                 TxKind::Create => sender.create(tx.nonce()),
             };
             for address in [sender, counterparty] {
-                if self.addresses.insert(key(&address, (height, index))) {
-                    self.bytes += ENTRY_BYTES;
+                if self
+                    .address_index_entries
+                    .insert(key(&address, (height, index)))
+                {
+                    self.memory_bytes += ENTRY_BYTES;
                 }
             }
         }
@@ -114,7 +117,7 @@ impl Pending {
         // An inverted range would panic.
         let end = positions.end.max(positions.start);
         let range = key(address, positions.start)..key(address, end);
-        self.addresses.range(range).map(position_of)
+        self.address_index_entries.range(range).map(position_of)
     }
 }
 
@@ -123,7 +126,7 @@ impl StateStore {
     ///
     /// # Errors
     /// When the store fails.
-    pub fn with_addresses(mut self, wanted: Option<bool>) -> Result<Self, StoreError> {
+    pub fn with_addresses(mut self, wanted: Option<bool>) -> Result<Self, StateStoreError> {
         let switch = || -> Result<bool, redb::Error> {
             let has_table = match self.database.begin_read()?.open_table(ADDRESSES) {
                 Ok(_) => true,
@@ -146,7 +149,7 @@ impl StateStore {
             Ok(wanted)
         };
 
-        self.has_address_index = switch().map_err(|source| self.file.failed(source))?;
+        self.has_address_index = switch().map_err(|source| self.file.to_error(source))?;
         Ok(self)
     }
 
@@ -157,11 +160,11 @@ impl StateStore {
 }
 
 /// Indexes the transactions of a checkpoint's blocks. The first call sets where the index starts.
-pub(super) fn add(write: &WriteTransaction, pending: &Pending) -> Result<(), redb::Error> {
+pub(super) fn add(write: &WriteTransaction, pending: &PendingChanges) -> Result<(), redb::Error> {
     insert(write, pending)?;
     let mut meta = write.open_table(META)?;
     let has_start_height = meta.get(ADDRESSES_FROM)?.is_some();
-    if let Some(first) = pending.blocks.values().min()
+    if let Some(first) = pending.height_by_block_hash.values().min()
         && !has_start_height
     {
         meta.insert(ADDRESSES_FROM, first.to_be_bytes().as_slice())?;
@@ -170,8 +173,11 @@ pub(super) fn add(write: &WriteTransaction, pending: &Pending) -> Result<(), red
 }
 
 /// Indexes the transactions of older blocks, unless that would leave a gap in the index.
-pub(super) fn add_older(write: &WriteTransaction, pending: &Pending) -> Result<(), redb::Error> {
-    let heights = pending.blocks.values();
+pub(super) fn add_older(
+    write: &WriteTransaction,
+    pending: &PendingChanges,
+) -> Result<(), redb::Error> {
+    let heights = pending.height_by_block_hash.values();
     let (Some(first), Some(last)) = (heights.clone().min(), heights.max()) else {
         return Ok(());
     };
@@ -192,21 +198,21 @@ pub(super) fn add_older(write: &WriteTransaction, pending: &Pending) -> Result<(
     insert(write, pending)
 }
 
-fn insert(write: &WriteTransaction, pending: &Pending) -> Result<(), redb::Error> {
+fn insert(write: &WriteTransaction, pending: &PendingChanges) -> Result<(), redb::Error> {
     let mut table = write.open_table(ADDRESSES)?;
-    for key in &pending.addresses {
+    for key in &pending.address_index_entries {
         table.insert(key, ())?;
     }
     Ok(())
 }
 
-impl Base {
+impl CheckpointView {
     /// Returns the lowest height from which the index by address is complete, or `None` if the node
     /// keeps no such index.
     pub fn addresses_from(&self) -> Option<u64> {
-        self.addresses
+        self.address_index
             .as_ref()
-            .map(|addresses| addresses.complete_from)
+            .map(|addresses| addresses.complete_from_height)
     }
 
     /// Returns the positions of up to `max_items` of an address's transactions within a range.
@@ -217,10 +223,10 @@ impl Base {
         &self,
         address: &Address,
         positions: Range<TxPosition>,
-        order: Order,
+        order: TransactionListOrder,
         max_items: usize,
-    ) -> Result<Vec<TxPosition>, StoreError> {
-        let Some(addresses) = &self.addresses else {
+    ) -> Result<Vec<TxPosition>, StateStoreError> {
+        let Some(addresses) = &self.address_index else {
             return Ok(Vec::new());
         };
         if positions.start >= positions.end {

@@ -5,27 +5,27 @@ use std::sync::Arc;
 use alloy_primitives::{B256, Bytes, U256};
 use axolotl_ledger::{
     Account, FlatState, StateError,
-    state::{Branch, BranchKey},
+    state::{BranchKey, TrieBranch},
 };
 use redb::{ReadOnlyTable, ReadTransaction, ReadableTable};
 
 use super::{
-    StoreError, StoreFile, TxPosition, addresses::AddressTable, levels::LevelsView,
-    short_index::ShortIndex,
+    StateStoreError, StateStoreFile, TxPosition, addresses::AddressIndexTable, levels::LevelsView,
+    short_index::TxHashPrefixIndex,
 };
 use crate::schema::{
     ACCOUNT_BRANCHES, ACCOUNT_HISTORY, ACCOUNTS, BLOCKS, CHANGES, CODE, EPOCHS, FIRST_STATE, LOGS,
-    META, STORAGE, STORAGE_BRANCHES, STORAGE_HISTORY, TRANSACTIONS, read_account, read_height,
-    read_value, slot_key,
+    META, STORAGE, STORAGE_BRANCHES, STORAGE_HISTORY, TRANSACTIONS, decode_slot_value,
+    read_account, read_height, slot_key,
 };
 
 type Bytes32 = &'static [u8; 32];
 type Slice = &'static [u8];
 
-/// The state and the indexes as of one checkpoint. [`Past`](super::Past) gives the state at earlier
+/// The state and the indexes as of one checkpoint. [`HistoricalState`](super::HistoricalState) gives the state at earlier
 /// blocks.
-pub struct Base {
-    pub(super) file: StoreFile,
+pub struct CheckpointView {
+    pub(super) file: StateStoreFile,
     height: u64,
     oldest_readable_height: u64,
     first_state_height: u64,
@@ -37,16 +37,16 @@ pub struct Base {
     code: ReadOnlyTable<Bytes32, Slice>,
     pub(super) account_history: LevelsView<&'static [u8; 40], Slice>,
     pub(super) storage_history: LevelsView<&'static [u8; 72], Slice>,
-    pub(super) changes: ReadOnlyTable<u64, Slice>,
-    pub(super) logs: ReadOnlyTable<&'static [u8; 16], Slice>,
-    transactions: LevelsView<Bytes32, (u64, u32)>,
-    short_transactions: Option<ShortIndex>,
-    blocks: LevelsView<Bytes32, u64>,
-    epochs: ReadOnlyTable<u64, ()>,
-    pub(super) addresses: Option<AddressTable>,
+    pub(super) changed_keys_by_height: ReadOnlyTable<u64, Slice>,
+    pub(super) log_index: ReadOnlyTable<&'static [u8; 16], Slice>,
+    transaction_positions: LevelsView<Bytes32, (u64, u32)>,
+    hash_prefix_index: Option<TxHashPrefixIndex>,
+    height_by_block_hash: LevelsView<Bytes32, u64>,
+    epoch_record_heights: ReadOnlyTable<u64, ()>,
+    pub(super) address_index: Option<AddressIndexTable>,
 }
 
-impl std::fmt::Debug for Base {
+impl std::fmt::Debug for CheckpointView {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Base")
             .field("path", &self.file.path)
@@ -55,10 +55,10 @@ impl std::fmt::Debug for Base {
     }
 }
 
-impl Base {
+impl CheckpointView {
     pub(super) fn open(
         read: &ReadTransaction,
-        file: &StoreFile,
+        file: &StateStoreFile,
         height: u64,
     ) -> Result<Self, redb::Error> {
         let changes = read.open_table(CHANGES)?;
@@ -83,18 +83,18 @@ impl Base {
             code: read.open_table(CODE)?,
             account_history: LevelsView::open(read, &ACCOUNT_HISTORY)?,
             storage_history: LevelsView::open(read, &STORAGE_HISTORY)?,
-            changes,
-            logs: read.open_table(LOGS)?,
-            transactions: LevelsView::open(read, &TRANSACTIONS)?,
-            short_transactions: ShortIndex::open(read)?,
-            blocks: LevelsView::open(read, &BLOCKS)?,
-            epochs: read.open_table(EPOCHS)?,
-            addresses: AddressTable::open(read, height)?,
+            changed_keys_by_height: changes,
+            log_index: read.open_table(LOGS)?,
+            transaction_positions: LevelsView::open(read, &TRANSACTIONS)?,
+            hash_prefix_index: TxHashPrefixIndex::open(read)?,
+            height_by_block_hash: LevelsView::open(read, &BLOCKS)?,
+            epoch_record_heights: read.open_table(EPOCHS)?,
+            address_index: AddressIndexTable::open(read, height)?,
         })
     }
 
-    pub(super) fn failed(&self, source: impl Into<redb::Error>) -> StoreError {
-        self.file.failed(source)
+    pub(super) fn failed(&self, source: impl Into<redb::Error>) -> StateStoreError {
+        self.file.to_error(source)
     }
 
     /// Returns the height of the checkpoint.
@@ -123,11 +123,14 @@ impl Base {
     ///
     /// # Errors
     /// When the store fails.
-    pub fn possible_positions(&self, hash: &B256) -> Result<Vec<TxPosition>, StoreError> {
-        let by_full_hash = self.transactions.get(&hash.0).map_err(|e| self.failed(e))?;
-        match (by_full_hash, &self.short_transactions) {
+    pub fn possible_positions(&self, hash: &B256) -> Result<Vec<TxPosition>, StateStoreError> {
+        let by_full_hash = self
+            .transaction_positions
+            .get(&hash.0)
+            .map_err(|e| self.failed(e))?;
+        match (by_full_hash, &self.hash_prefix_index) {
             (Some(position), _) => Ok(vec![position.value()]),
-            (None, Some(index)) => index.places(hash).map_err(|e| self.failed(e)),
+            (None, Some(index)) => index.positions(hash).map_err(|e| self.failed(e)),
             (None, None) => Ok(Vec::new()),
         }
     }
@@ -136,8 +139,11 @@ impl Base {
     ///
     /// # Errors
     /// When the store fails.
-    pub fn block(&self, hash: &B256) -> Result<Option<u64>, StoreError> {
-        let found = self.blocks.get(&hash.0).map_err(|e| self.failed(e))?;
+    pub fn block(&self, hash: &B256) -> Result<Option<u64>, StateStoreError> {
+        let found = self
+            .height_by_block_hash
+            .get(&hash.0)
+            .map_err(|e| self.failed(e))?;
         Ok(found.map(|height| height.value()))
     }
 
@@ -146,8 +152,8 @@ impl Base {
     ///
     /// # Errors
     /// When the store fails.
-    pub fn epoch_blocks(&self, after: u64, max_items: usize) -> Result<Vec<u64>, StoreError> {
-        self.epochs
+    pub fn epoch_blocks(&self, after: u64, max_items: usize) -> Result<Vec<u64>, StateStoreError> {
+        self.epoch_record_heights
             .range(after.saturating_add(1)..=self.height())
             .map_err(|e| self.failed(e))?
             .take(max_items)
@@ -159,10 +165,10 @@ impl Base {
 
 /// Decodes the stored value of a slot.
 pub(super) fn slot_value(bytes: &[u8]) -> Result<U256, StateError> {
-    read_value(bytes).ok_or_else(|| StateError("a stored slot is too long".into()))
+    decode_slot_value(bytes).ok_or_else(|| StateError("a stored slot is too long".into()))
 }
 
-impl FlatState for Base {
+impl FlatState for CheckpointView {
     fn account(&self, key: &B256) -> Result<Option<Account>, StateError> {
         let found = self.accounts.get(&key.0).map_err(|e| self.failed(e))?;
         found.map_or(Ok(None), |value| read_account(value.value()))
@@ -217,8 +223,8 @@ impl FlatState for Base {
         Ok(())
     }
 
-    fn branch(&self, key: &BranchKey) -> Result<Option<Arc<Branch>>, StateError> {
-        let table = match key.account {
+    fn branch(&self, key: &BranchKey) -> Result<Option<Arc<TrieBranch>>, StateError> {
+        let table = match key.storage_trie_account {
             None => &self.account_branches,
             Some(_) => &self.storage_branches,
         };
@@ -229,7 +235,7 @@ impl FlatState for Base {
         // An empty value marks a removed branch.
         found
             .filter(|value| !value.value().is_empty())
-            .map(|value| Branch::decode(value.value()).map(Arc::new))
+            .map(|value| TrieBranch::decode(value.value()).map(Arc::new))
             .transpose()
     }
 }

@@ -8,19 +8,20 @@ use std::{ops::RangeInclusive, sync::Arc, time::Duration};
 
 use alloy_primitives::{B256, Bytes, U256};
 use axolotl_ledger::{
-    Account, FlatState, Overlay, StateDiff, StateError,
-    state::{Branch, BranchKey},
+    Account, FlatState, StateDiff, StateError, StateOverlay,
+    state::{BranchKey, TrieBranch},
 };
 use redb::ReadableTable;
 
 use super::{
-    StoreError,
-    base::Base,
+    StateStoreError,
+    base::CheckpointView,
     base::slot_value,
-    levels::{LevelWriter, Run},
+    levels::{LevelEntryBatch, LevelWriter},
 };
 use crate::schema::{
-    ACCOUNT_HISTORY, CHANGES, STORAGE_HISTORY, encode_account, read_account, slot_key, trimmed,
+    ACCOUNT_HISTORY, CHANGES, STORAGE_HISTORY, encode_account, encode_slot_value, read_account,
+    slot_key,
 };
 
 /// The minimum number of blocks whose state a node keeps, as in geth. A client that has looked up
@@ -34,7 +35,7 @@ const MAX_PRUNED_PER_CHECKPOINT: usize = 200_000;
 
 /// How far back the state of blocks is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StateHistory {
+pub enum StateHistoryRetention {
     /// Keep the state of every block, as an archive node does.
     All,
     /// Keep the state of this many blocks before the newest one.
@@ -43,7 +44,7 @@ pub enum StateHistory {
     Time(Duration),
 }
 
-impl StateHistory {
+impl StateHistoryRetention {
     /// Returns whether the state before the block at `height` may be pruned. The arguments are the
     /// height and the timestamp, in seconds, of that block and of the newest block.
     fn has_expired(self, (height, timestamp): (u64, u64), (newest, now): (u64, u64)) -> bool {
@@ -60,18 +61,18 @@ impl StateHistory {
 
 /// A reverse diff: the values that one block overwrote.
 #[derive(Debug)]
-pub struct Reverse {
+pub struct ReverseDiff {
     /// Height of the block.
     pub height: u64,
     /// Its timestamp, seconds since 1970.
-    pub timestamp: u64,
+    pub timestamp_secs: u64,
     /// Accounts and slots before the block; no code and no branches.
-    pub diff: StateDiff,
+    pub overwritten_values: StateDiff,
 }
 
 /// The keys of the accounts and slots that one block changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Changed {
+pub struct ChangedKeys {
     timestamp: u64,
     /// Keys of accounts.
     pub accounts: Vec<B256>,
@@ -79,14 +80,19 @@ pub struct Changed {
     pub slots: Vec<(B256, B256)>,
 }
 
-impl Changed {
+impl ChangedKeys {
     /// Returns the keys in a reverse diff.
-    pub fn of(reverse: &Reverse) -> Self {
+    pub fn of(reverse: &ReverseDiff) -> Self {
         Self {
-            timestamp: reverse.timestamp,
-            accounts: reverse.diff.accounts.keys().copied().collect(),
+            timestamp: reverse.timestamp_secs,
+            accounts: reverse
+                .overwritten_values
+                .accounts
+                .keys()
+                .copied()
+                .collect(),
             slots: reverse
-                .diff
+                .overwritten_values
                 .storage
                 .iter()
                 .flat_map(|(account, slots)| slots.keys().map(|slot| (*account, *slot)))
@@ -161,28 +167,28 @@ fn height_in(key: &[u8]) -> u64 {
 /// `newest` is the height and timestamp of the newest block.
 pub(super) fn update(
     levels: &mut LevelWriter<'_>,
-    history: &[Arc<Reverse>],
-    keep: StateHistory,
+    history: &[Arc<ReverseDiff>],
+    keep: StateHistoryRetention,
     newest: (u64, u64),
 ) -> Result<(), redb::Error> {
-    let mut changes = levels.write.open_table(CHANGES)?;
-    let mut accounts = Run::default();
-    let mut slots = Run::default();
+    let mut changes = levels.transaction.open_table(CHANGES)?;
+    let mut accounts = LevelEntryBatch::default();
+    let mut slots = LevelEntryBatch::default();
 
     for reverse in history {
-        let changed = Changed::of(reverse).encode();
+        let changed = ChangedKeys::of(reverse).encode();
         changes.insert(reverse.height, changed.as_slice())?;
-        for (key, account) in &reverse.diff.accounts {
+        for (key, account) in &reverse.overwritten_values.accounts {
             accounts.push(
                 &account_history_key(key, reverse.height),
                 &encode_account(account.as_ref()),
             );
         }
-        for (account, storage) in &reverse.diff.storage {
+        for (account, storage) in &reverse.overwritten_values.storage {
             for (slot, value) in storage {
                 slots.push(
                     &slot_history_key(account, slot, reverse.height),
-                    &trimmed(value),
+                    &encode_slot_value(value),
                 );
             }
         }
@@ -193,7 +199,7 @@ pub(super) fn update(
     while pruned_entries < MAX_PRUNED_PER_CHECKPOINT {
         let first = changes.first()?;
         let Some((height, changed)) =
-            first.map(|(height, changed)| (height.value(), Changed::decode(changed.value())))
+            first.map(|(height, changed)| (height.value(), ChangedKeys::decode(changed.value())))
         else {
             break;
         };
@@ -227,7 +233,7 @@ fn unreadable(height: u64) -> StateError {
     StateError(format!("the changes of block {height} cannot be read"))
 }
 
-impl Base {
+impl CheckpointView {
     /// Calls `f` with the keys that each block in `heights` changed, in order, until `f` returns
     /// false.
     ///
@@ -236,11 +242,15 @@ impl Base {
     pub fn changes(
         &self,
         heights: RangeInclusive<u64>,
-        f: &mut dyn FnMut(Changed) -> bool,
+        f: &mut dyn FnMut(ChangedKeys) -> bool,
     ) -> Result<(), StateError> {
-        for entry in self.changes.range(heights).map_err(|e| self.failed(e))? {
+        for entry in self
+            .changed_keys_by_height
+            .range(heights)
+            .map_err(|e| self.failed(e))?
+        {
             let (height, changed) = entry.map_err(|e| self.failed(e))?;
-            let changed = Changed::decode(changed.value());
+            let changed = ChangedKeys::decode(changed.value());
             if !f(changed.ok_or_else(|| unreadable(height.value()))?) {
                 break;
             }
@@ -249,21 +259,24 @@ impl Base {
     }
 }
 
-/// The state at a block before a checkpoint, not below [`Base::oldest`].
+/// The state at a block before a checkpoint, not below [`CheckpointView::oldest`].
 #[derive(Clone, Debug)]
-pub struct Past {
-    base: Arc<Base>,
+pub struct HistoricalState {
+    checkpoint_view: Arc<CheckpointView>,
     height: u64,
 }
 
-impl Past {
+impl HistoricalState {
     /// Returns the state after the block at `height`.
-    pub fn new(base: Arc<Base>, height: u64) -> Self {
-        Self { base, height }
+    pub fn new(base: Arc<CheckpointView>, height: u64) -> Self {
+        Self {
+            checkpoint_view: base,
+            height,
+        }
     }
 
-    fn failed(&self, error: impl Into<redb::Error>) -> StoreError {
-        self.base.failed(error)
+    fn failed(&self, error: impl Into<redb::Error>) -> StateStoreError {
+        self.checkpoint_view.failed(error)
     }
 }
 
@@ -290,30 +303,30 @@ impl<V> ValuesAtHeight<V> {
     }
 }
 
-impl FlatState for Past {
+impl FlatState for HistoricalState {
     fn account(&self, key: &B256) -> Result<Option<Account>, StateError> {
         let first = account_history_key(key, self.height + 1);
         let last = account_history_key(key, u64::MAX);
-        let range = self.base.account_history.range(&first, &last);
+        let range = self.checkpoint_view.account_history.range(&first, &last);
         match range.map_err(|e| self.failed(e))?.next() {
             Some(entry) => read_account(entry.map_err(|e| self.failed(e))?.1.value()),
-            None => self.base.account(key),
+            None => self.checkpoint_view.account(key),
         }
     }
 
     fn storage(&self, account: &B256, slot: &B256) -> Result<U256, StateError> {
         let first = slot_history_key(account, slot, self.height + 1);
         let last = slot_history_key(account, slot, u64::MAX);
-        let range = self.base.storage_history.range(&first, &last);
+        let range = self.checkpoint_view.storage_history.range(&first, &last);
         match range.map_err(|e| self.failed(e))?.next() {
             Some(entry) => slot_value(entry.map_err(|e| self.failed(e))?.1.value()),
-            None => self.base.storage(account, slot),
+            None => self.checkpoint_view.storage(account, slot),
         }
     }
 
     fn code(&self, hash: &B256) -> Result<Option<Bytes>, StateError> {
         // Code is never removed, so newer code does no harm.
-        self.base.code(hash)
+        self.checkpoint_view.code(hash)
     }
 
     fn accounts_from(
@@ -328,7 +341,7 @@ impl FlatState for Past {
         };
         let first = account_history_key(&lo, 0);
         let last = account_history_key(&hi, u64::MAX);
-        let range = self.base.account_history.range(&first, &last);
+        let range = self.checkpoint_view.account_history.range(&first, &last);
         for entry in range.map_err(|e| self.failed(e))? {
             let (key, before) = entry.map_err(|e| self.failed(e))?;
             let account = B256::from_slice(&key.value()[..32]);
@@ -341,7 +354,7 @@ impl FlatState for Past {
             accounts: changes.values.into_iter().collect(),
             ..StateDiff::default()
         };
-        Overlay::new(&*self.base, &diff).accounts_from(lo, hi, f)
+        StateOverlay::new(&*self.checkpoint_view, &diff).accounts_from(lo, hi, f)
     }
 
     fn storage_from(
@@ -357,7 +370,7 @@ impl FlatState for Past {
         };
         let first = slot_history_key(account, &lo, 0);
         let last = slot_history_key(account, &hi, u64::MAX);
-        let range = self.base.storage_history.range(&first, &last);
+        let range = self.checkpoint_view.storage_history.range(&first, &last);
         for entry in range.map_err(|e| self.failed(e))? {
             let (key, before) = entry.map_err(|e| self.failed(e))?;
             let slot = B256::from_slice(&key.value()[32..64]);
@@ -367,12 +380,12 @@ impl FlatState for Past {
         let mut diff = StateDiff::default();
         let slots = changes.values.into_iter().collect();
         diff.storage.insert(*account, slots);
-        Overlay::new(&*self.base, &diff).storage_from(account, lo, hi, f)
+        StateOverlay::new(&*self.checkpoint_view, &diff).storage_from(account, lo, hi, f)
     }
 
     /// Always fails. The tries of past blocks are not stored, because their upper branches change
     /// with every block. When a proof is requested, they are computed from the leaves.
-    fn branch(&self, _: &BranchKey) -> Result<Option<Arc<Branch>>, StateError> {
+    fn branch(&self, _: &BranchKey) -> Result<Option<Arc<TrieBranch>>, StateError> {
         let height = self.height;
         Err(StateError(format!(
             "the tries of block {height} are not kept"

@@ -22,7 +22,7 @@ use redb::{
 };
 
 use self::run::RawEntry;
-pub(super) use self::{run::Run, view::LevelsView};
+pub(super) use self::{run::LevelEntryBatch, view::LevelsView};
 use crate::schema::{LEVELS, Levels, META};
 
 /// The maximum number of entries in each level but the last. An empty level with a capacity of 0 is
@@ -63,21 +63,21 @@ pub(super) fn create<K: Key, V: Value>(
 
 /// Changes maps within one transaction.
 pub(super) struct LevelWriter<'a> {
-    pub(super) write: &'a WriteTransaction,
-    state_capacities: Capacities,
+    pub(super) transaction: &'a WriteTransaction,
+    state_level_capacities: Capacities,
     /// Called after every few milliseconds of work.
-    pause: &'a mut dyn FnMut(),
+    pause_hook: &'a mut dyn FnMut(),
     /// Whether one of the state's maps that were written has entries outside its last level.
-    pub(super) has_state_levels: bool,
+    pub(super) has_upper_state_levels: bool,
 }
 
 impl<'a> LevelWriter<'a> {
     pub(super) fn new(write: &'a WriteTransaction, pause: &'a mut dyn FnMut()) -> Self {
         Self {
-            write,
-            state_capacities: STATE_CAPACITIES,
-            pause,
-            has_state_levels: false,
+            transaction: write,
+            state_level_capacities: STATE_CAPACITIES,
+            pause_hook: pause,
+            has_upper_state_levels: false,
         }
     }
 
@@ -85,7 +85,7 @@ impl<'a> LevelWriter<'a> {
     /// already.
     pub(super) fn bulk(self) -> Self {
         Self {
-            state_capacities: Capacities::default(),
+            state_level_capacities: Capacities::default(),
             ..self
         }
     }
@@ -94,7 +94,7 @@ impl<'a> LevelWriter<'a> {
     pub(super) fn add_to_index<K: Key, V: Value>(
         &mut self,
         levels: &Levels<K, V>,
-        run: Run,
+        run: LevelEntryBatch,
     ) -> Result<(), redb::Error> {
         self.add(levels, INDEX_CAPACITIES, run, &|_| false)
             .map(drop)
@@ -104,10 +104,10 @@ impl<'a> LevelWriter<'a> {
     pub(super) fn change_state<K: Key, V: Value>(
         &mut self,
         levels: &Levels<K, V>,
-        run: Run,
+        run: LevelEntryBatch,
         is_tombstone: IsTombstone<'_>,
     ) -> Result<(), redb::Error> {
-        let last_level_entries = self.write.open_table(levels[LEVELS - 1])?.len()?;
+        let last_level_entries = self.transaction.open_table(levels[LEVELS - 1])?.len()?;
         let capacity_if_worthwhile = |capacity| {
             if last_level_entries >= MIN_STATE_RATIO * capacity {
                 capacity
@@ -115,8 +115,8 @@ impl<'a> LevelWriter<'a> {
                 0
             }
         };
-        let capacities = self.state_capacities.map(capacity_if_worthwhile);
-        self.has_state_levels |= self.add(levels, capacities, run, is_tombstone)?;
+        let capacities = self.state_level_capacities.map(capacity_if_worthwhile);
+        self.has_upper_state_levels |= self.add(levels, capacities, run, is_tombstone)?;
         Ok(())
     }
 
@@ -126,11 +126,11 @@ impl<'a> LevelWriter<'a> {
         &mut self,
         levels: &Levels<K, V>,
         capacities: Capacities,
-        mut run: Run,
+        mut run: LevelEntryBatch,
         is_tombstone: IsTombstone<'_>,
     ) -> Result<bool, redb::Error> {
         let [upper @ .., last] = levels;
-        let write = self.write;
+        let write = self.transaction;
         let mut meta = write.open_table(META)?;
         let mut has_upper_entries = false;
 
@@ -159,12 +159,12 @@ impl<'a> LevelWriter<'a> {
     fn merge_run<K: Key, V: Value>(
         &mut self,
         table: &mut Table<'_, K, V>,
-        run: &Run,
+        run: &LevelEntryBatch,
         is_dropped: IsTombstone<'_>,
     ) -> Result<(), redb::Error> {
         for entries in sorted_unique(run.entries()).chunks(MERGE_CHUNK_ENTRIES) {
             merge(table, entries, is_dropped)?;
-            (self.pause)();
+            (self.pause_hook)();
         }
         Ok(())
     }
@@ -191,7 +191,7 @@ fn merge<K: Key, V: Value>(
     let range = || K::from_bytes(first)..=K::from_bytes(last);
 
     // Read what the table holds in the range, but stop once that is too much to rewrite.
-    let mut stored = Run::default();
+    let mut stored = LevelEntryBatch::default();
     let max_rewritten_bytes = MAX_REWRITTEN_BYTES_PER_ENTRY * entries.len();
     for entry in table.range(range())? {
         stored.push_stored(&entry?);
@@ -229,8 +229,8 @@ fn take_run<K: Key, V: Value>(
     table: &mut Table<'_, K, V>,
     cursor: Option<&[u8]>,
     count: usize,
-) -> Result<Run, redb::Error> {
-    let mut run = Run::default();
+) -> Result<LevelEntryBatch, redb::Error> {
+    let mut run = LevelEntryBatch::default();
     for first in [cursor, None] {
         let start = first.map_or(Bound::Unbounded, |key| Bound::Included(K::from_bytes(key)));
         let mut entries = table.extract_from_if((start, Bound::Unbounded), |_, _| true)?;

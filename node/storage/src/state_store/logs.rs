@@ -12,15 +12,15 @@ use alloy_primitives::{Address, B256, keccak256};
 use axolotl_ledger::Receipt;
 use redb::{ReadableTable, WriteTransaction};
 
-use super::{StoreError, base::Base};
+use super::{StateStoreError, base::CheckpointView};
 use crate::schema::LOGS;
 
 /// A search term for logs: an address, or a topic at its position. It is stored as the prefix of a
 /// hash. A collision only makes a search read a block without matching logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct LogTerm(u64);
+pub struct LogSearchTerm(u64);
 
-impl LogTerm {
+impl LogSearchTerm {
     /// Returns the term for the logs of a contract.
     pub fn address(address: &Address) -> Self {
         Self::hashed(0, address.as_slice())
@@ -100,7 +100,7 @@ fn decode_heights(first: u64, bytes: &[u8], f: &mut dyn FnMut(u64)) {
 /// Adds the logs of a checkpoint's blocks.
 pub(super) fn add(
     write: &WriteTransaction,
-    logs: &BTreeMap<LogTerm, Vec<u64>>,
+    logs: &BTreeMap<LogSearchTerm, Vec<u64>>,
 ) -> Result<(), redb::Error> {
     let mut table = write.open_table(LOGS)?;
     for (term, heights) in logs {
@@ -116,7 +116,7 @@ pub(super) fn add(
 pub(super) fn add_late(
     write: &WriteTransaction,
     height: u64,
-    terms: &BTreeSet<LogTerm>,
+    terms: &BTreeSet<LogSearchTerm>,
 ) -> Result<(), redb::Error> {
     let mut table = write.open_table(LOGS)?;
     for term in terms {
@@ -147,7 +147,7 @@ fn first_height(key: &[u8; 16]) -> u64 {
     u64::from_be_bytes(*key.last_chunk().expect("a key has 16 bytes"))
 }
 
-impl Base {
+impl CheckpointView {
     /// Calls `f`, in ascending order, with each of `heights` whose block may hold logs that match
     /// `term`.
     ///
@@ -155,15 +155,15 @@ impl Base {
     /// When the store fails.
     pub fn blocks_with_logs(
         &self,
-        term: LogTerm,
+        term: LogSearchTerm,
         heights: RangeInclusive<u64>,
         f: &mut dyn FnMut(u64),
-    ) -> Result<(), StoreError> {
+    ) -> Result<(), StateStoreError> {
         // The entry that begins at or before the range may reach into it.
         let lo = term.key(0);
         let hi = term.key(*heights.start());
         let preceding_entry = self
-            .logs
+            .log_index
             .range::<&[u8; 16]>(&lo..=&hi)
             .map_err(|e| self.failed(e))?
             .next_back();
@@ -173,7 +173,7 @@ impl Base {
         };
         let last = term.key(*heights.end());
 
-        let range = self.logs.range::<&[u8; 16]>(&first..=&last);
+        let range = self.log_index.range::<&[u8; 16]>(&first..=&last);
         for entry in range.map_err(|e| self.failed(e))? {
             let (key, distances) = entry.map_err(|e| self.failed(e))?;
             let entry_start = first_height(key.value());

@@ -8,7 +8,7 @@ use std::ops::Bound;
 
 use redb::{Key, ReadTransaction, ReadableDatabase, TableDefinition, TableHandle, Value};
 
-use super::{StateStore, StoreError};
+use super::{StateStore, StateStoreError};
 use crate::schema::{
     ACCOUNT_BRANCHES, ACCOUNT_HISTORY, ACCOUNTS, ADDRESSES, BLOCKS, CHANGES, CODE, EPOCHS, LOGS,
     META, SHORT_TRANSACTIONS, STORAGE, STORAGE_BRANCHES, STORAGE_HISTORY, TRANSACTIONS,
@@ -33,18 +33,18 @@ impl StateStore {
         &self,
         from: ScrubCursor,
         mut bytes: usize,
-    ) -> Result<Option<ScrubCursor>, StoreError> {
+    ) -> Result<Option<ScrubCursor>, StateStoreError> {
         self.check_damage()?;
         let read = self
             .database
             .begin_read()
-            .map_err(|e| self.file.failed(e))?;
+            .map_err(|e| self.file.to_error(e))?;
 
         let mut last_key = from.last_key;
         for (table_index, table) in tables().enumerate().skip(from.table_index) {
             last_key = table
                 .scan(&read, last_key.as_deref(), &mut bytes)
-                .map_err(|e| self.file.failed(e))?;
+                .map_err(|e| self.file.to_error(e))?;
             if last_key.is_some() {
                 return Ok(Some(ScrubCursor {
                     table_index,
@@ -127,18 +127,24 @@ mod tests {
 
     use super::*;
     use crate::state_store::{
-        StateHistory,
+        StateHistoryRetention,
         tests::{checkpoint, pending},
     };
 
     #[test]
     fn a_scrub_reads_every_entry_of_every_table_once() {
         let dir = tempfile::tempdir().unwrap();
-        let store = StateStore::open(&dir.path().join("state"), 1 << 20, StateHistory::All);
+        let store = StateStore::open(
+            &dir.path().join("state"),
+            1 << 20,
+            StateHistoryRetention::All,
+        );
         let store = store.unwrap().with_addresses(Some(true)).unwrap();
         store.begin_short_index();
         let mut pending = pending(300);
-        pending.transactions.insert(Default::default(), (1, 0));
+        pending
+            .transaction_positions
+            .insert(Default::default(), (1, 0));
         store.commit(&pending, &checkpoint(1)).unwrap();
         let read = store.database.begin_read().unwrap();
         let stored: Vec<_> = read.list_tables().unwrap().collect();

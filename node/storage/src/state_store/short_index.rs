@@ -47,9 +47,9 @@ fn decode_position([.., a, b, c, d, e, high, low]: [u8; KEY_BYTES]) -> TxPositio
 }
 
 /// The index at one checkpoint.
-pub(super) struct ShortIndex(LevelsView<&'static [u8; KEY_BYTES], ()>);
+pub(super) struct TxHashPrefixIndex(LevelsView<&'static [u8; KEY_BYTES], ()>);
 
-impl ShortIndex {
+impl TxHashPrefixIndex {
     /// Opens the index. Returns `None` if the store has never had a short index.
     pub(super) fn open(read: &ReadTransaction) -> Result<Option<Self>, redb::Error> {
         match read.open_table(SHORT_TRANSACTIONS[0]) {
@@ -61,7 +61,7 @@ impl ShortIndex {
 
     /// Returns the positions of all transactions whose hash has the same prefix as `hash`, in
     /// ascending order.
-    pub(super) fn places(&self, hash: &B256) -> Result<Vec<TxPosition>, StorageError> {
+    pub(super) fn positions(&self, hash: &B256) -> Result<Vec<TxPosition>, StorageError> {
         let entries = self
             .0
             .range(&padded_prefix(hash, 0), &padded_prefix(hash, u8::MAX))?;

@@ -4,10 +4,10 @@ use std::path::Path;
 
 use redb::{Database, ReadableDatabase, ReadableTableMetadata, TableHandle};
 
-use super::{StoreError, StoreFile};
+use super::{StateStoreError, StateStoreFile};
 use crate::{
-    Access,
-    checked_file::CheckedFile,
+    DiskAccess,
+    checked_file::ChecksummedFile,
     schema::{SHORT_TRANSACTIONS, TRANSACTIONS},
 };
 
@@ -18,11 +18,11 @@ const CACHE_BYTES: usize = 1 << 20;
 #[derive(Debug)]
 pub(crate) struct TableSize {
     pub(crate) name: String,
-    pub(crate) entries: u64,
+    pub(crate) entry_count: u64,
     /// Bytes of its keys and values.
-    pub(crate) stored_bytes: u64,
+    pub(crate) key_value_bytes: u64,
     /// Bytes of its pages.
-    pub(crate) bytes: u64,
+    pub(crate) page_bytes: u64,
 }
 
 impl TableSize {
@@ -35,20 +35,21 @@ impl TableSize {
 }
 
 /// Returns the size of each table. Reads the whole store, and changes nothing.
-pub(crate) fn of_tables(path: &Path) -> Result<Vec<TableSize>, StoreError> {
-    let opened =
-        CheckedFile::open(path, Access::ReadOnly).map_err(|source| StoreError::Database {
+pub(crate) fn of_tables(path: &Path) -> Result<Vec<TableSize>, StateStoreError> {
+    let opened = ChecksummedFile::open(path, DiskAccess::ReadOnly).map_err(|source| {
+        StateStoreError::Database {
             path: path.to_owned(),
             source: source.into(),
-        })?;
-    let file = StoreFile {
+        }
+    })?;
+    let file = StateStoreFile {
         path: path.to_owned(),
-        found: opened.found(),
+        found_damage: opened.found(),
     };
-    measure(opened).map_err(|error| file.failed(error))
+    measure(opened).map_err(|error| file.to_error(error))
 }
 
-fn measure(file: CheckedFile) -> Result<Vec<TableSize>, redb::Error> {
+fn measure(file: ChecksummedFile) -> Result<Vec<TableSize>, redb::Error> {
     let database = Database::builder()
         .set_cache_size(CACHE_BYTES)
         .create_with_backend(file)?;
@@ -61,9 +62,9 @@ fn measure(file: CheckedFile) -> Result<Vec<TableSize>, redb::Error> {
         let stats = table.stats()?;
         sizes.push(TableSize {
             name,
-            entries: table.len()?,
-            stored_bytes: stats.stored_bytes(),
-            bytes: stats.stored_bytes() + stats.metadata_bytes() + stats.fragmented_bytes(),
+            entry_count: table.len()?,
+            key_value_bytes: stats.stored_bytes(),
+            page_bytes: stats.stored_bytes() + stats.metadata_bytes() + stats.fragmented_bytes(),
         });
     }
     Ok(sizes)

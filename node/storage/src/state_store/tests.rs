@@ -20,10 +20,10 @@ pub(crate) fn checkpoint(height: u64) -> Checkpoint {
         ..Header::default()
     };
     Checkpoint {
-        genesis: B256::ZERO,
-        hash: header.hash_slow(),
+        genesis_hash: B256::ZERO,
+        block_hash: header.hash_slow(),
         header,
-        log_position: 0,
+        block_log_end: 0,
         validator_sets: Default::default(),
         newest_epoch_starts_at_next_block: false,
         record_due_in_next_block: None,
@@ -32,7 +32,7 @@ pub(crate) fn checkpoint(height: u64) -> Checkpoint {
 }
 
 /// Accounts, a contract's slots and code, with the tries over them.
-pub(crate) fn pending(accounts: u64) -> Pending {
+pub(crate) fn pending(accounts: u64) -> PendingChanges {
     let key = |n: u64| keccak256(n.to_be_bytes());
     let mut diff = StateDiff::default();
     for n in 0..accounts {
@@ -46,7 +46,7 @@ pub(crate) fn pending(accounts: u64) -> Pending {
     diff.storage.insert(key(0), slots.collect());
     diff.code.insert(key(7), vec![7; 9_000].into());
     update_root(&MemoryState::default(), &mut diff).unwrap();
-    let mut pending = Pending::default();
+    let mut pending = PendingChanges::default();
     pending.add(diff);
     pending
 }
@@ -55,10 +55,10 @@ pub(crate) fn pending(accounts: u64) -> Pending {
 fn blocks_with_logs_are_found_in_every_range() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("state");
-    let store = StateStore::open(&path, CACHE_BYTES, StateHistory::All).unwrap();
-    let busy = LogTerm::address(&Address::repeat_byte(1));
-    let rare = LogTerm::topic(0, &B256::repeat_byte(1));
-    assert_ne!(rare, LogTerm::topic(1, &B256::repeat_byte(1)));
+    let store = StateStore::open(&path, CACHE_BYTES, StateHistoryRetention::All).unwrap();
+    let busy = LogSearchTerm::address(&Address::repeat_byte(1));
+    let rare = LogSearchTerm::topic(0, &B256::repeat_byte(1));
+    assert_ne!(rare, LogSearchTerm::topic(1, &B256::repeat_byte(1)));
     // Gaps of more than 127 and 16,383 blocks take more bytes.
     let heights = |term| -> Vec<u64> {
         let all = (1..300).chain([500, 20_000, 90_000, 90_001]);
@@ -72,18 +72,18 @@ fn blocks_with_logs_are_found_in_every_range() {
         (601, 89_999),
         (90_000, 90_050),
     ] {
-        let mut pending = Pending::default();
+        let mut pending = PendingChanges::default();
         for term in [busy, rare] {
             let found = heights(term).into_iter();
             let found: Vec<u64> = found
                 .filter(|height| (first..=last).contains(height))
                 .collect();
-            pending.logs.insert(term, found);
+            pending.heights_by_log_term.insert(term, found);
         }
         store.commit(&pending, &checkpoint(last)).unwrap();
     }
-    let (_, base) = store.base().unwrap();
-    for term in [busy, rare, LogTerm::topic(2, &B256::ZERO)] {
+    let (_, base) = store.checkpoint_view().unwrap();
+    for term in [busy, rare, LogSearchTerm::topic(2, &B256::ZERO)] {
         for range in [
             0..=0,
             0..=100_000,
@@ -107,7 +107,13 @@ fn blocks_with_logs_are_found_in_every_range() {
 #[test]
 fn a_store_of_the_previous_version_keeps_its_state_and_indexes() {
     let dir = tempfile::tempdir().unwrap();
-    let open = || StateStore::open(&dir.path().join("state"), CACHE_BYTES, StateHistory::All);
+    let open = || {
+        StateStore::open(
+            &dir.path().join("state"),
+            CACHE_BYTES,
+            StateHistoryRetention::All,
+        )
+    };
     let (old, new) = (B256::repeat_byte(1), B256::repeat_byte(2));
     let store = open().unwrap();
     store.commit(&pending(10), &checkpoint(1)).unwrap();
@@ -130,10 +136,10 @@ fn a_store_of_the_previous_version_keeps_its_state_and_indexes() {
     drop(store);
 
     let store = open().unwrap();
-    let mut older = Pending::default();
-    older.transactions.insert(new, (0, 3));
+    let mut older = PendingChanges::default();
+    older.transaction_positions.insert(new, (0, 3));
     store.add_index(&older).unwrap();
-    let (found, base) = store.base().unwrap();
+    let (found, base) = store.checkpoint_view().unwrap();
     assert_eq!((found, read(&base).unwrap()), (Some(checkpoint(1)), 20));
     assert_eq!(base.possible_positions(&old).unwrap(), [(1, 7)]);
     assert_eq!(base.possible_positions(&new).unwrap(), [(0, 3)]);
@@ -143,12 +149,18 @@ fn a_store_of_the_previous_version_keeps_its_state_and_indexes() {
 }
 
 #[test]
-fn the_short_index_keeps_every_place_of_a_prefix_beside_the_old_entries() {
+fn the_hash_prefix_index_returns_all_colliding_transactions_and_keeps_older_entries() {
     let dir = tempfile::tempdir().unwrap();
-    let open = || StateStore::open(&dir.path().join("state"), CACHE_BYTES, StateHistory::All);
-    let with = |entries: &[(B256, TxPosition)]| Pending {
-        transactions: entries.iter().copied().collect(),
-        ..Pending::default()
+    let open = || {
+        StateStore::open(
+            &dir.path().join("state"),
+            CACHE_BYTES,
+            StateHistoryRetention::All,
+        )
+    };
+    let with = |entries: &[(B256, TxPosition)]| PendingChanges {
+        transaction_positions: entries.iter().copied().collect(),
+        ..PendingChanges::default()
     };
     let [old, high, late] = [7, 8, 9].map(B256::repeat_byte);
     let [first, second, third] = [1, 2, 3].map(B256::with_last_byte);
@@ -173,7 +185,7 @@ fn the_short_index_keeps_every_place_of_a_prefix_beside_the_old_entries() {
         .commit(&with(&[(third, (3, 0))]), &checkpoint(3))
         .unwrap();
     assert_eq!(version(&store), COMPACT_VERSION);
-    let (_, base) = store.base().unwrap();
+    let (_, base) = store.checkpoint_view().unwrap();
     let places = |hash| base.possible_positions(&hash).unwrap();
     assert_eq!(places(B256::ZERO), [(2, 5), (3, 0), highest]);
     assert_eq!(places(old), [(1, 0)]);
@@ -183,28 +195,28 @@ fn the_short_index_keeps_every_place_of_a_prefix_beside_the_old_entries() {
 }
 
 #[test]
-fn the_short_index_finds_entries_in_every_level_that_they_fill() {
+fn the_hash_prefix_index_finds_transactions_in_every_level_and_stays_compact() {
     const ADDED: u64 = 15_000;
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("state");
-    let store = StateStore::open(&path, 8 << 20, StateHistory::All).unwrap();
+    let store = StateStore::open(&path, 8 << 20, StateHistoryRetention::All).unwrap();
     store.begin_short_index();
     let entry = |n: u64| (keccak256(n.to_be_bytes()), (n / ADDED, (n % ADDED) as u32));
     for height in 0..6 {
-        let pending = Pending {
-            transactions: (height * ADDED..(height + 1) * ADDED).map(entry).collect(),
-            ..Pending::default()
+        let pending = PendingChanges {
+            transaction_positions: (height * ADDED..(height + 1) * ADDED).map(entry).collect(),
+            ..PendingChanges::default()
         };
         store.commit(&pending, &checkpoint(height)).unwrap();
     }
-    let (_, base) = store.base().unwrap();
+    let (_, base) = store.checkpoint_view().unwrap();
     for (hash, place) in (0..6 * ADDED).step_by(7).map(entry) {
         assert_eq!(base.possible_positions(&hash).unwrap(), [place]);
     }
     drop((base, store));
     let mut tables = sizes::of_tables(&path).unwrap();
-    tables.retain(|table| table.indexes_transactions() && table.entries > 0);
-    let bytes: u64 = tables.iter().map(|table| table.bytes).sum();
+    tables.retain(|table| table.indexes_transactions() && table.entry_count > 0);
+    let bytes: u64 = tables.iter().map(|table| table.page_bytes).sum();
     println!("{bytes} bytes: {tables:?}");
     assert!(tables.len() == 2 && bytes <= 16 * 6 * ADDED, "{tables:?}");
 }
@@ -215,7 +227,7 @@ fn a_store_of_version_11_opens() {
     let dir = tempfile::tempdir().unwrap();
     let store = unpacked("state11.tar.gz", dir.path());
     assert!(version(&store) == COMPACT_VERSION && store.has_short_index());
-    let (_, base) = store.base().unwrap();
+    let (_, base) = store.checkpoint_view().unwrap();
     assert_eq!(read(&base).unwrap(), 20);
     let places = |byte| base.possible_positions(&B256::repeat_byte(byte)).unwrap();
     assert_eq!([1, 2, 3].map(places), [[(1, 0)], [(2, 0)], [(2, 258)]]);
@@ -227,7 +239,7 @@ fn version(store: &StateStore) -> u32 {
 }
 
 /// A block that takes so many accounts, and a slot of each, from one value to another. At 0 they do not exist.
-fn block(height: u64, keys: u64, before: u64, after: u64) -> Pending {
+fn block(height: u64, keys: u64, before: u64, after: u64) -> PendingChanges {
     let state = |nonce: u64| {
         let mut diff = StateDiff::default();
         for key in (0..keys).map(|n| B256::from(U256::from(n))) {
@@ -242,22 +254,28 @@ fn block(height: u64, keys: u64, before: u64, after: u64) -> Pending {
         }
         diff
     };
-    let mut pending = Pending::default();
+    let mut pending = PendingChanges::default();
     pending.add(state(after));
-    pending.remember(Arc::new(Reverse {
+    pending.add_reverse_diff(Arc::new(ReverseDiff {
         height,
-        timestamp: 0,
-        diff: state(before),
+        timestamp_secs: 0,
+        overwritten_values: state(before),
     }));
     pending
 }
 
 #[test]
-fn a_large_store_gets_levels_and_a_version_that_says_so() {
+fn a_large_store_is_split_into_levels_and_gets_a_newer_schema_version() {
     const LARGE: u64 = 1 << 18;
     let dir = tempfile::tempdir().unwrap();
-    let open =
-        || StateStore::open(&dir.path().join("state"), 8 << 20, StateHistory::Blocks(2)).unwrap();
+    let open = || {
+        StateStore::open(
+            &dir.path().join("state"),
+            8 << 20,
+            StateHistoryRetention::Blocks(2),
+        )
+        .unwrap()
+    };
     let store = open();
     store
         .commit(&block(1, LARGE, 0, 7), &checkpoint(1))
@@ -267,7 +285,9 @@ fn a_large_store_gets_levels_and_a_version_that_says_so() {
         .commit(&block(2, 70_000, 7, 8), &checkpoint(2))
         .unwrap();
     store.commit(&block(3, 10, 8, 0), &checkpoint(3)).unwrap();
-    store.commit(&Pending::default(), &checkpoint(3)).unwrap();
+    store
+        .commit(&PendingChanges::default(), &checkpoint(3))
+        .unwrap();
     drop(store);
 
     check_three_blocks(&open(), LARGE, 70_000);
@@ -288,13 +308,18 @@ fn unpacked(fixture: &str, dir: &Path) -> StateStore {
         .current_dir(dir)
         .status();
     assert!(unpacked.unwrap().success());
-    StateStore::open(&dir.join("state.redb"), CACHE_BYTES, StateHistory::All).unwrap()
+    StateStore::open(
+        &dir.join("state.redb"),
+        CACHE_BYTES,
+        StateHistoryRetention::All,
+    )
+    .unwrap()
 }
 
 /// Checks a store in which block 1 set `keys` to 7, block 2 set `changed` of them to 8, and block 3 removed ten.
 fn check_three_blocks(store: &StateStore, keys: u64, changed: u64) {
     assert_eq!(version(store), LEVELED_VERSION);
-    let base = Arc::new(store.base().unwrap().1);
+    let base = Arc::new(store.checkpoint_view().unwrap().1);
     assert_eq!(base.oldest(), 1);
     assert_eq!(read(&base).unwrap() as u64, 2 * (keys - 10));
     for (n, values) in [
@@ -305,7 +330,7 @@ fn check_three_blocks(store: &StateStore, keys: u64, changed: u64) {
     ] {
         let key = B256::from(U256::from(n));
         for (height, value) in (1..).zip(values) {
-            let (state, mut slots) = (Past::new(Arc::clone(&base), height), Vec::new());
+            let (state, mut slots) = (HistoricalState::new(Arc::clone(&base), height), Vec::new());
             let expected = (value > 0).then_some(value);
             assert_eq!(
                 state.account(&key).unwrap().map(|account| account.nonce),
@@ -326,7 +351,7 @@ fn check_three_blocks(store: &StateStore, keys: u64, changed: u64) {
 fn replaced_pages_are_released_once_no_view_needs_them() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("state");
-    let store = StateStore::open(&path, CACHE_BYTES, StateHistory::All).unwrap();
+    let store = StateStore::open(&path, CACHE_BYTES, StateHistoryRetention::All).unwrap();
     let pages = || {
         let write = store.database.begin_write().unwrap();
         write.stats().unwrap().allocated_pages()
@@ -335,9 +360,9 @@ fn replaced_pages_are_released_once_no_view_needs_them() {
     store.commit(&pending, &checkpoint(1)).unwrap();
     let one_copy = pages();
     // As in a node, the last checkpoint is read while the next one is written.
-    let (_, old) = store.base().unwrap();
+    let (_, old) = store.checkpoint_view().unwrap();
     store.commit(&pending, &checkpoint(2)).unwrap();
-    let (_, new) = store.base().unwrap();
+    let (_, new) = store.checkpoint_view().unwrap();
     store.release_pages().unwrap();
     assert_eq!(read(&old).unwrap(), 10_000);
     drop(old);
@@ -345,11 +370,11 @@ fn replaced_pages_are_released_once_no_view_needs_them() {
     store.release_pages().unwrap();
     assert!(pages() < one_copy * 5 / 4, "{} of {one_copy}", pages());
     assert_eq!(read(&new).unwrap(), 10_000);
-    assert_eq!(store.base().unwrap().0, Some(checkpoint(2)));
+    assert_eq!(store.checkpoint_view().unwrap().0, Some(checkpoint(2)));
 }
 
 /// Reads every account and slot.
-fn read(base: &Base) -> Result<usize, StateError> {
+fn read(base: &CheckpointView) -> Result<usize, StateError> {
     let mut keys = Vec::new();
     base.accounts_from(FIRST_KEY, LAST_KEY, &mut |key, _| keys.push(key))?;
     let mut slots = 0;
@@ -363,12 +388,15 @@ fn read(base: &Base) -> Result<usize, StateError> {
 fn a_damaged_store_serves_nothing_and_is_known_as_damaged_from_then_on() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("state");
-    let keep = StateHistory::Time(Duration::ZERO);
+    let keep = StateHistoryRetention::Time(Duration::ZERO);
     let open = || StateStore::open(&path, CACHE_BYTES, keep);
     let store = open().unwrap();
     store.commit(&pending(5_000), &checkpoint(1)).unwrap();
     drop(store);
-    assert_eq!(read(&open().unwrap().base().unwrap().1).unwrap(), 10_000);
+    assert_eq!(
+        read(&open().unwrap().checkpoint_view().unwrap().1).unwrap(),
+        10_000
+    );
 
     // A bit of a value that is somewhere in the middle of the accounts.
     let account = Account {
@@ -386,7 +414,7 @@ fn a_damaged_store_serves_nothing_and_is_known_as_damaged_from_then_on() {
     }
 
     let store = open().unwrap();
-    let (_, base) = store.base().unwrap();
+    let (_, base) = store.checkpoint_view().unwrap();
     let error = read(&base).unwrap_err();
     assert!(error.to_string().contains("damaged"), "{error}");
     // redb goes on with nothing; the reason stays the first one.
@@ -399,14 +427,14 @@ fn a_damaged_store_serves_nothing_and_is_known_as_damaged_from_then_on() {
 
 /// All tables of the state store lie in such a file, and redb sees no other bytes than those that it returns.
 #[test]
-fn no_byte_of_a_small_table_can_be_changed_or_cut() {
+fn a_changed_byte_or_truncation_of_the_store_file_never_yields_wrong_data() {
     const BLOCK: usize = 4_096;
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("state");
     let written: Vec<u8> = (0..2 * BLOCK).map(|n| (n % 251) as u8).collect();
     // It declares no length, so that the checks of the blocks have to find each cut.
     let header = &[&[0; 32], &written[32..320]].concat()[..];
-    let file = CheckedFile::open(&path, Access::ReadWrite).unwrap();
+    let file = ChecksummedFile::open(&path, DiskAccess::ReadWrite).unwrap();
     file.write(0, header).unwrap();
     file.write(BLOCK as u64, &written).unwrap();
     file.sync_data().unwrap();
@@ -415,7 +443,7 @@ fn no_byte_of_a_small_table_can_be_changed_or_cut() {
     let is_refused = |bytes: &[u8], how: &str| {
         raw.set_len(bytes.len() as u64).unwrap();
         raw.write_all_at(bytes, 0).unwrap();
-        let file = CheckedFile::open(&path, Access::ReadWrite).unwrap();
+        let file = ChecksummedFile::open(&path, DiskAccess::ReadWrite).unwrap();
         for (offset, expected) in [(0, header), (BLOCK as u64, &written)] {
             let mut read = vec![0; expected.len()];
             if file.read(offset, &mut read).is_err() {

@@ -4,7 +4,7 @@ use super::*;
 use crate::{
     DataDir,
     state_store::{
-        StateHistory, StateStore,
+        StateHistoryRetention, StateStore,
         tests::{checkpoint, pending},
     },
 };
@@ -13,16 +13,17 @@ use crate::{
 fn filled(dir: &Path) -> StateStore {
     DataDir::open(dir).unwrap();
     fs::create_dir(dir.join("blocks")).unwrap();
-    let store = StateStore::open(&dir.join("state.redb"), 1 << 20, StateHistory::All).unwrap();
+    let store =
+        StateStore::open(&dir.join("state.redb"), 1 << 20, StateHistoryRetention::All).unwrap();
     let mut pending = pending(300);
     let places = (0..1_000_u32).map(|n| (keccak256(n.to_be_bytes()), (1, n)));
-    pending.transactions = places.collect();
+    pending.transaction_positions = places.collect();
     store.commit(&pending, &checkpoint(1)).unwrap();
     store
 }
 
 #[test]
-fn the_parts_add_up_and_the_store_is_unchanged() {
+fn disk_usage_by_component_sums_to_the_total_and_measuring_leaves_the_store_unchanged() {
     let dir = tempfile::tempdir().unwrap();
     // A node exits without closing its store.
     let _unclosed = filled(dir.path());

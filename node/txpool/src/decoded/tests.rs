@@ -64,9 +64,9 @@ fn the_cache_evicts_its_oldest_transactions() {
     for tx in &txs {
         pool.decode(&tx.hash(), tx.raw()).unwrap();
     }
-    let is_known = |tx: &Tx| pool.decoded.get(&tx.hash()).is_some();
+    let is_known = |tx: &Tx| pool.decode_cache.get(&tx.hash()).is_some();
     assert!(!is_known(&txs[0]) && is_known(&txs[29]));
-    let newest = pool.decoded.newest.lock();
+    let newest = pool.decode_cache.recently_decoded.lock();
     let bytes: usize = newest.by_hash.values().map(estimated_memory).sum();
     assert!(bytes <= MAX_CACHE_BYTES, "{bytes}");
     assert_eq!(newest.bytes, bytes);

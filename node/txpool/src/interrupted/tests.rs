@@ -5,7 +5,7 @@ use axolotl_ledger::Tx;
 
 use crate::test_chain::{GWEI, signer};
 use crate::{
-    interrupted::{INTERRUPTED_MAX, InterruptedSet},
+    interrupted::{INTERRUPTED_MAX, InterruptedTransactions},
     tests::{BASE_FEE, drain, rich, tx, txpool},
     *,
 };
@@ -18,7 +18,7 @@ fn pool_with(txs: &[Tx]) -> TxPool {
     pool
 }
 
-fn add(pool: &TxPool, tx: &Tx) -> Result<Added, TxPoolError> {
+fn add(pool: &TxPool, tx: &Tx) -> Result<AddTransactionOutcome, TxPoolError> {
     pool.add(Arc::clone(tx), TxOrigin::Local, rich(0))
 }
 
@@ -27,7 +27,7 @@ fn hashes(txs: &[Tx]) -> Vec<B256> {
 }
 
 #[test]
-fn heavy_transactions_stay_out_of_ordinary_blocks_and_take_turns() {
+fn slow_transactions_stay_out_of_ordinary_blocks_and_are_offered_singly_in_rotation() {
     let offer = |from: u8, nonce, tip: u128| tx(from, nonce, 90 * GWEI, tip * GWEI);
     // Two heavy ones that pay most, one of them with a successor; others behind and before them.
     let heavy = [offer(0, 0, 50), offer(1, 1, 60)];
@@ -57,7 +57,7 @@ fn heavy_transactions_stay_out_of_ordinary_blocks_and_take_turns() {
 }
 
 #[test]
-fn empty_blocks_between_heavy_ones_drop_nothing() {
+fn empty_blocks_drop_no_transactions_during_the_grace_period_for_slow_blocks() {
     for (excuse, left) in [(Duration::from_secs(3_600), 1), (Duration::ZERO, 0)] {
         let pool = pool_with(&[tx(0, 0, 9 * GWEI, GWEI)]);
         pool.excuse_empty_blocks(excuse);
@@ -69,7 +69,7 @@ fn empty_blocks_between_heavy_ones_drop_nothing() {
 }
 
 #[test]
-fn a_set_aside_transaction_is_refused_and_can_be_replaced() {
+fn a_transaction_dropped_as_too_slow_is_refused_when_resent_but_can_be_replaced() {
     let own: Vec<Tx> = (0..3).map(|nonce| tx(0, nonce, 9 * GWEI, GWEI)).collect();
     let pool = pool_with(&own);
     let victim = own[1].hash();
@@ -83,7 +83,10 @@ fn a_set_aside_transaction_is_refused_and_can_be_replaced() {
     assert_eq!(pool.last_set_aside(9), [victim]);
     let counted = pool.counters();
     assert_eq!(
-        (counted.marked_heavy.get(), counted.set_aside.get()),
+        (
+            counted.marked_heavy.get(),
+            counted.dropped_over_block_limits.get()
+        ),
         (1, 1)
     );
 
@@ -91,7 +94,7 @@ fn a_set_aside_transaction_is_refused_and_can_be_replaced() {
     assert!(pool.knows(&victim));
     let refused = add(&pool, &own[1]).unwrap_err();
     assert!(matches!(refused, TxPoolError::SetAside));
-    assert!(!refused.may_pass());
+    assert!(!refused.is_retryable());
     // What is behind it is queued, not lost.
     let content = pool.content();
     assert_eq!(hashes(&content[0].pending), hashes(&own[..1]));
@@ -103,7 +106,7 @@ fn a_set_aside_transaction_is_refused_and_can_be_replaced() {
 }
 
 #[test]
-fn a_set_aside_transaction_is_forgotten_once_its_nonce_is_used() {
+fn a_transaction_dropped_as_too_slow_is_forgotten_once_its_nonce_is_used() {
     let own: Vec<Tx> = (0..3).map(|nonce| tx(0, nonce, 9 * GWEI, GWEI)).collect();
     let by_block = pool_with(&own);
     by_block.set_aside(&own[1].hash());
@@ -125,9 +128,9 @@ fn a_set_aside_transaction_is_forgotten_once_its_nonce_is_used() {
 }
 
 #[test]
-fn an_evicted_heavy_transaction_is_still_heavy_when_it_returns() {
+fn an_evicted_transaction_marked_as_slow_keeps_the_mark_when_resubmitted() {
     let pool = txpool(TxPoolLimits {
-        max_count: 1,
+        max_transactions: 1,
         ..TxPoolLimits::default()
     });
     let cheap = tx(0, 0, 9 * GWEI, GWEI);
@@ -141,13 +144,13 @@ fn an_evicted_heavy_transaction_is_still_heavy_when_it_returns() {
 }
 
 #[test]
-fn the_oldest_interruption_is_forgotten_first() {
-    let mut set = InterruptedSet::default();
-    let interruption = |i: usize| Interrupted {
+fn a_full_set_of_interrupted_transactions_evicts_its_oldest_entry() {
+    let mut set = InterruptedTransactions::default();
+    let interruption = |i: usize| InterruptedTransaction {
         hash: B256::left_padding_from(&i.to_be_bytes()),
         sender: signer((i % 3) as u8).address(),
         nonce: (i % 7) as u64,
-        standing: Standing::SetAside,
+        status: InterruptionStatus::SetAside,
     };
     for i in 0..INTERRUPTED_MAX {
         set.insert(interruption(i));

@@ -19,7 +19,7 @@ use alloy_primitives::{Address, B256, Bytes};
 use axolotl_ledger::MAX_TRANSACTION_TIME;
 
 use crate::{
-    interrupted::{Interrupted, Standing},
+    interrupted::{InterruptedTransaction, InterruptionStatus},
     queue::TX_OVERHEAD_BYTES,
 };
 
@@ -45,14 +45,14 @@ const STANDING_BLOCK_NOT_DECIDED: u8 = 2;
 
 /// A record of the journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Entry {
+pub(super) enum JournalEntry {
     /// A transaction, as clients send it.
     Transaction(Bytes),
     /// An interrupted transaction.
-    Interrupted(Interrupted),
+    Interrupted(InterruptedTransaction),
 }
 
-impl Entry {
+impl JournalEntry {
     /// Returns the size of the entry's record.
     pub(super) fn record_bytes(&self) -> usize {
         let body = match self {
@@ -107,25 +107,25 @@ fn read_salt(bytes: &[u8]) -> Option<Salt> {
 }
 
 /// Appends an entry's record to `out`.
-pub(super) fn encode(salt: Salt, entry: &Entry, out: &mut Vec<u8>) {
+pub(super) fn encode(salt: Salt, entry: &JournalEntry, out: &mut Vec<u8>) {
     let start = out.len();
     out.extend_from_slice(&salt.marker());
     // Leave space for the checksum and the length, which are filled in below.
     out.extend_from_slice(&[0; 8]);
 
     match entry {
-        Entry::Transaction(raw) => {
+        JournalEntry::Transaction(raw) => {
             out.push(KIND_TRANSACTION);
             out.extend_from_slice(raw);
         }
-        Entry::Interrupted(interruption) => {
+        JournalEntry::Interrupted(interruption) => {
             out.push(KIND_INTERRUPTED);
             out.extend_from_slice(interruption.hash.as_slice());
             out.extend_from_slice(interruption.sender.as_slice());
             out.extend_from_slice(&interruption.nonce.to_le_bytes());
-            let (standing, limit) = match interruption.standing {
-                Standing::Heavy => (STANDING_HEAVY, Duration::ZERO),
-                Standing::SetAside => (STANDING_EXECUTION_TIME, MAX_TRANSACTION_TIME),
+            let (standing, limit) = match interruption.status {
+                InterruptionStatus::Heavy => (STANDING_HEAVY, Duration::ZERO),
+                InterruptionStatus::SetAside => (STANDING_EXECUTION_TIME, MAX_TRANSACTION_TIME),
             };
             let limit = u64::try_from(limit.as_millis()).unwrap_or(u64::MAX);
             out.push(standing);
@@ -142,20 +142,20 @@ pub(super) fn encode(salt: Salt, entry: &Entry, out: &mut Vec<u8>) {
 
 /// The decoded contents of a file.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Parsed {
+pub(super) struct ParsedJournal {
     /// The intact records, in order.
-    pub(super) entries: Vec<Entry>,
+    pub(super) entries: Vec<JournalEntry>,
     /// The number of damaged regions between intact records, and of records of an unknown kind.
-    pub(super) damaged: usize,
+    pub(super) damaged_record_count: usize,
     /// The bytes after the last intact record, left by a write during which the process ended.
-    pub(super) torn_bytes: usize,
+    pub(super) torn_tail_bytes: usize,
     /// Whether the file is not a journal, or has no readable header.
     pub(super) is_unreadable: bool,
 }
 
 /// Reads all intact records.
-pub(super) fn parse(bytes: &Bytes) -> Parsed {
-    let mut parsed = Parsed::default();
+pub(super) fn parse(bytes: &Bytes) -> ParsedJournal {
+    let mut parsed = ParsedJournal::default();
     if bytes.is_empty() {
         return parsed;
     }
@@ -169,15 +169,15 @@ pub(super) fn parse(bytes: &Bytes) -> Parsed {
         if let Some(end) = record_end(bytes, offset, salt) {
             match read_payload(bytes, offset + RECORD_HEADER_BYTES, end) {
                 Some(entry) => parsed.entries.push(entry),
-                None => parsed.damaged += 1,
+                None => parsed.damaged_record_count += 1,
             }
             offset = end;
         } else if let Some(next) = find_record(bytes, offset + 1, salt) {
             // An intact record follows, so this is damage and not a torn last write.
-            parsed.damaged += 1;
+            parsed.damaged_record_count += 1;
             offset = next;
         } else {
-            parsed.torn_bytes = bytes.len() - offset;
+            parsed.torn_tail_bytes = bytes.len() - offset;
             break;
         }
     }
@@ -217,16 +217,16 @@ fn find_record(bytes: &[u8], from: usize, salt: Salt) -> Option<usize> {
         .find(|offset| record_end(bytes, *offset, salt).is_some())
 }
 
-fn read_payload(bytes: &Bytes, start: usize, end: usize) -> Option<Entry> {
+fn read_payload(bytes: &Bytes, start: usize, end: usize) -> Option<JournalEntry> {
     let (kind, body) = bytes.get(start..end)?.split_first()?;
     match *kind {
-        KIND_TRANSACTION => Some(Entry::Transaction(bytes.slice(start + 1..end))),
-        KIND_INTERRUPTED => read_interrupted(body).map(Entry::Interrupted),
+        KIND_TRANSACTION => Some(JournalEntry::Transaction(bytes.slice(start + 1..end))),
+        KIND_INTERRUPTED => read_interrupted(body).map(JournalEntry::Interrupted),
         _ => None,
     }
 }
 
-pub(super) fn read_interrupted(body: &[u8]) -> Option<Interrupted> {
+pub(super) fn read_interrupted(body: &[u8]) -> Option<InterruptedTransaction> {
     let body: &[u8; INTERRUPTED_BYTES] = body.try_into().ok()?;
     let (hash, rest) = body.split_first_chunk::<32>()?;
     let (sender, rest) = rest.split_first_chunk::<20>()?;
@@ -234,16 +234,18 @@ pub(super) fn read_interrupted(body: &[u8]) -> Option<Interrupted> {
     let (standing, limit) = rest.split_first()?;
     let limit = Duration::from_millis(u64::from_le_bytes(limit.try_into().ok()?));
 
-    Some(Interrupted {
+    Some(InterruptedTransaction {
         hash: B256::from(*hash),
         sender: Address::from(*sender),
         nonce: u64::from_le_bytes(*nonce),
-        standing: match *standing {
-            STANDING_EXECUTION_TIME if limit >= MAX_TRANSACTION_TIME => Standing::SetAside,
+        status: match *standing {
+            STANDING_EXECUTION_TIME if limit >= MAX_TRANSACTION_TIME => {
+                InterruptionStatus::SetAside
+            }
             // Releases up to 0.4 set transactions aside at lower limits, so give those transactions
             // another attempt.
             STANDING_HEAVY | STANDING_EXECUTION_TIME | STANDING_BLOCK_NOT_DECIDED => {
-                Standing::Heavy
+                InterruptionStatus::Heavy
             }
             _ => return None,
         },

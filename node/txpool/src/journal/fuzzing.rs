@@ -3,7 +3,7 @@
 
 use alloy_primitives::Bytes;
 
-use super::format::{Entry, Salt, encode, header, parse};
+use super::format::{JournalEntry, Salt, encode, header, parse};
 
 /// The salt of journals that are written here.
 const SALT: Salt = Salt(*b"fuzzing!");
@@ -17,15 +17,15 @@ pub fn journal(bytes: &[u8]) -> Option<Vec<u8>> {
 
 /// Returns a sample journal that holds these transactions.
 pub fn encode_journal(transactions: &[Bytes]) -> Vec<u8> {
-    let entries: Vec<Entry> = transactions
+    let entries: Vec<JournalEntry> = transactions
         .iter()
         .cloned()
-        .map(Entry::Transaction)
+        .map(JournalEntry::Transaction)
         .collect();
     write(&entries)
 }
 
-fn write(entries: &[Entry]) -> Vec<u8> {
+fn write(entries: &[JournalEntry]) -> Vec<u8> {
     let mut bytes = header(SALT).to_vec();
     for entry in entries {
         encode(SALT, entry, &mut bytes);

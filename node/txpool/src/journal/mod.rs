@@ -9,7 +9,7 @@
 //! system with `write` and never synced. They survive processes ending in any order, even by `kill
 //! -9`, but not a power loss of all machines at once. (A receipt does, because blocks are synced.)
 //! At startup, intact records are read, damaged ones are counted, and the node adds the
-//! transactions to the pool again ([`Recovered`]).
+//! transactions to the pool again ([`RecoveredJournal`]).
 //!
 //! ```text
 //! pool ──push (never waits)──▶ pending ──▶ writer thread ──write──▶ file
@@ -50,10 +50,10 @@ use axolotl_common::ChainId;
 use axolotl_ledger::{Transaction, Tx};
 use parking_lot::{Condvar, Mutex};
 
-use self::{format::Entry, writer::Writer};
+use self::{format::JournalEntry, writer::JournalWriter};
 use super::{
     counters::PoolCounters,
-    interrupted::{INTERRUPTED_MAX, Interrupted},
+    interrupted::{INTERRUPTED_MAX, InterruptedTransaction},
     limits::TxPoolLimits,
     pool::Pool,
     queue::estimated_memory,
@@ -79,9 +79,9 @@ pub const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, Debug)]
 pub struct JournalOptions {
     /// See [`PENDING_BYTES_MAX`].
-    pub pending_bytes_max: usize,
+    pub max_pending_bytes: usize,
     /// See [`FLOOR_BYTES`].
-    pub floor_bytes: usize,
+    pub rewrite_slack_bytes: usize,
     /// See [`FLUSH_TIMEOUT`].
     pub flush_timeout: Duration,
     /// See [`RETRY_INTERVAL`].
@@ -91,8 +91,8 @@ pub struct JournalOptions {
 impl Default for JournalOptions {
     fn default() -> Self {
         Self {
-            pending_bytes_max: PENDING_BYTES_MAX,
-            floor_bytes: FLOOR_BYTES,
+            max_pending_bytes: PENDING_BYTES_MAX,
+            rewrite_slack_bytes: FLOOR_BYTES,
             flush_timeout: FLUSH_TIMEOUT,
             retry_interval: RETRY_INTERVAL,
         }
@@ -106,8 +106,8 @@ impl Default for JournalOptions {
 pub const fn file_bytes_max(limits: &TxPoolLimits, options: &JournalOptions) -> usize {
     2 * limits.max_grown_bytes()
         + 2 * format::INTERRUPTED_RECORD_BYTES * INTERRUPTED_MAX
-        + options.floor_bytes
-        + options.pending_bytes_max
+        + options.rewrite_slack_bytes
+        + options.max_pending_bytes
 }
 
 /// Why the journal is incomplete.
@@ -144,34 +144,34 @@ fn io_error(kind: io::ErrorKind, os: Option<i32>) -> io::Error {
 
 /// Contents of the journal of an earlier run.
 #[derive(Debug, Default)]
-pub struct Recovered {
+pub struct RecoveredJournal {
     /// Its transactions, in the order in which they were accepted.
     pub transactions: Vec<Tx>,
     /// Its interrupted transactions.
-    pub interrupted: Vec<Interrupted>,
+    pub interrupted: Vec<InterruptedTransaction>,
     /// The number of damaged regions that were skipped, and of records that are not valid
     /// transactions of this chain.
-    pub damaged: usize,
+    pub damaged_record_count: usize,
     /// The length of an incomplete record at the end of the file.
-    pub torn_bytes: usize,
+    pub torn_tail_bytes: usize,
     /// The number of oldest transactions that were dropped because the pool cannot hold them.
-    pub surplus: usize,
+    pub dropped_for_capacity: usize,
 }
 
 /// A handle to a pool's journal. The journal's thread ends when the last clone is dropped.
 #[derive(Clone, Debug)]
 pub(super) struct Journal {
-    handle: Arc<Handle>,
+    handle: Arc<JournalHandle>,
 }
 
 #[derive(Debug)]
-struct Handle {
-    shared: Arc<SharedState>,
-    writer: Arc<Mutex<Writer>>,
+struct JournalHandle {
+    shared: Arc<SharedJournalState>,
+    writer: Arc<Mutex<JournalWriter>>,
     flush_timeout: Duration,
 }
 
-impl Drop for Handle {
+impl Drop for JournalHandle {
     fn drop(&mut self) {
         self.shared.state.lock().is_closing = true;
         self.shared.wake_writer.notify_all();
@@ -180,16 +180,16 @@ impl Drop for Handle {
 
 /// State shared between the writer and the pool.
 #[derive(Debug)]
-struct SharedState {
+struct SharedJournalState {
     state: Mutex<JournalState>,
     wake_writer: Condvar,
     write_finished: Condvar,
-    pending_bytes_max: usize,
+    max_pending_bytes: usize,
 }
 
 #[derive(Debug)]
 struct JournalState {
-    pending: Vec<Entry>,
+    pending_entries: Vec<JournalEntry>,
     pending_bytes: usize,
     /// When the journal's thread looks for pending entries, at the latest; `None` while it sleeps
     /// until it is woken.
@@ -210,7 +210,7 @@ struct JournalState {
     is_closing: bool,
 }
 
-impl SharedState {
+impl SharedJournalState {
     /// Blocks the journal's thread until a write is due. Returns `false` once the last handle is
     /// dropped and nothing is left to write.
     fn wait_for_work(&self) -> bool {
@@ -235,7 +235,7 @@ impl SharedState {
 impl JournalState {
     /// Drops the pending entries: the file is rewritten from the pool, which holds them.
     fn drop_pending(&mut self) {
-        self.pending.clear();
+        self.pending_entries.clear();
         self.pending_bytes = 0;
         self.write_deadline = None;
     }
@@ -244,7 +244,7 @@ impl JournalState {
     fn due_at(&self, now: Instant) -> Option<Instant> {
         let planned = if self.needs_rewrite {
             self.retry_at
-        } else if self.pending.is_empty() {
+        } else if self.pending_entries.is_empty() {
             return None;
         } else {
             self.write_deadline
@@ -256,9 +256,9 @@ impl JournalState {
 
     /// Takes the pending entries. Also returns the value that `written_count` has once they are
     /// written.
-    fn take_pending(&mut self) -> (Vec<Entry>, u64) {
+    fn take_pending(&mut self) -> (Vec<JournalEntry>, u64) {
         self.pending_bytes = 0;
-        (std::mem::take(&mut self.pending), self.pushed_count)
+        (std::mem::take(&mut self.pending_entries), self.pushed_count)
     }
 
     /// Schedules the write of the pending entries for `at` at the latest. Returns whether the
@@ -283,7 +283,7 @@ impl Journal {
         limits: &TxPoolLimits,
         pool: &Arc<Mutex<Pool>>,
         counters: &PoolCounters,
-    ) -> (Self, Recovered) {
+    ) -> (Self, RecoveredJournal) {
         let recovered = recover(path, chain, limits, file_bytes_max(limits, &options));
         {
             let mut pool = pool.lock();
@@ -291,12 +291,14 @@ impl Journal {
                 pool.restore_interrupted(*interruption);
             }
         }
-        counters.journal_damaged.inc_by(recovered.damaged as u64);
+        counters
+            .damaged_journal_records
+            .inc_by(recovered.damaged_record_count as u64);
 
         // Start with a rewrite. It counts as one push, so that a flush waits for it.
-        let shared = Arc::new(SharedState {
+        let shared = Arc::new(SharedJournalState {
             state: Mutex::new(JournalState {
-                pending: Vec::new(),
+                pending_entries: Vec::new(),
                 pending_bytes: 0,
                 write_deadline: None,
                 pushed_count: 1,
@@ -309,9 +311,9 @@ impl Journal {
             }),
             wake_writer: Condvar::new(),
             write_finished: Condvar::new(),
-            pending_bytes_max: options.pending_bytes_max,
+            max_pending_bytes: options.max_pending_bytes,
         });
-        let writer = Arc::new(Mutex::new(Writer::new(
+        let writer = Arc::new(Mutex::new(JournalWriter::new(
             path.to_owned(),
             options,
             Arc::clone(&shared),
@@ -334,7 +336,7 @@ impl Journal {
             shared.state.lock().failure = Some(JournalFailure::file("start its thread")(error));
         }
 
-        let handle = Handle {
+        let handle = JournalHandle {
             shared,
             writer,
             flush_timeout: options.flush_timeout,
@@ -346,12 +348,12 @@ impl Journal {
     }
 
     /// Queues an entry that is written after `delay` at the latest; never blocks.
-    fn push(&self, entry: Entry, delay: Duration) {
+    fn push(&self, entry: JournalEntry, delay: Duration) {
         let shared = &self.handle.shared;
         let mut state = shared.state.lock();
         state.pushed_count += 1;
         state.pending_bytes += entry.record_bytes();
-        if state.pending_bytes > shared.pending_bytes_max {
+        if state.pending_bytes > shared.max_pending_bytes {
             // Too much is pending. Rewrite the file from the pool, which holds the same entries.
             state.needs_rewrite = true;
         }
@@ -360,7 +362,7 @@ impl Journal {
             state.drop_pending();
             true
         } else {
-            state.pending.push(entry);
+            state.pending_entries.push(entry);
             state.write_by(Instant::now() + delay)
         };
         drop(state);
@@ -372,12 +374,12 @@ impl Journal {
     /// Queues a transaction that has entered the pool. For a client's transaction, the caller then
     /// calls [`Journal::flush`].
     pub(super) fn push_transaction(&self, tx: &Tx) {
-        self.push(Entry::Transaction(tx.raw().clone()), WRITE_DELAY);
+        self.push(JournalEntry::Transaction(tx.raw().clone()), WRITE_DELAY);
     }
 
     /// Queues an interruption, which the pool must have recorded already.
-    pub(super) fn push_interrupted(&self, interruption: Interrupted) {
-        self.push(Entry::Interrupted(interruption), Duration::ZERO);
+    pub(super) fn push_interrupted(&self, interruption: InterruptedTransaction) {
+        self.push(JournalEntry::Interrupted(interruption), Duration::ZERO);
     }
 
     /// Checks whether new entries can be expected to be written.
@@ -409,7 +411,8 @@ impl Journal {
 
         // Have the journal's thread write any remaining entries at once.
         let mut state = shared.state.lock();
-        let has_unwritten_entries = state.written_count < target_count && !state.pending.is_empty();
+        let has_unwritten_entries =
+            state.written_count < target_count && !state.pending_entries.is_empty();
         if has_unwritten_entries && state.write_by(Instant::now()) {
             shared.wake_writer.notify_one();
         }
@@ -448,22 +451,27 @@ impl Journal {
 }
 
 /// Reads the journal of an earlier run.
-fn recover(path: &Path, chain: ChainId, limits: &TxPoolLimits, bytes_max: usize) -> Recovered {
+fn recover(
+    path: &Path,
+    chain: ChainId,
+    limits: &TxPoolLimits,
+    bytes_max: usize,
+) -> RecoveredJournal {
     let parsed = match read_file(path, bytes_max) {
         Ok(bytes) => format::parse(&bytes),
         Err(error) => {
             tracing::error!(path = %path.display(), %error, "cannot read the transaction journal; accepted transactions may be lost");
-            format::Parsed {
+            format::ParsedJournal {
                 is_unreadable: true,
-                ..format::Parsed::default()
+                ..format::ParsedJournal::default()
             }
         }
     };
 
-    let mut recovered = Recovered {
-        damaged: parsed.damaged + usize::from(parsed.is_unreadable),
-        torn_bytes: parsed.torn_bytes,
-        ..Recovered::default()
+    let mut recovered = RecoveredJournal {
+        damaged_record_count: parsed.damaged_record_count + usize::from(parsed.is_unreadable),
+        torn_tail_bytes: parsed.torn_tail_bytes,
+        ..RecoveredJournal::default()
     };
     if parsed.is_unreadable {
         let aside = with_added_extension(path, "unreadable");
@@ -478,17 +486,17 @@ fn recover(path: &Path, chain: ChainId, limits: &TxPoolLimits, bytes_max: usize)
     let mut free_bytes = limits.max_grown_bytes();
     for entry in parsed.entries.into_iter().rev() {
         match entry {
-            Entry::Interrupted(interruption) => recovered.interrupted.push(interruption),
-            Entry::Transaction(raw) => match Transaction::decode(&raw, chain) {
+            JournalEntry::Interrupted(interruption) => recovered.interrupted.push(interruption),
+            JournalEntry::Transaction(raw) => match Transaction::decode(&raw, chain) {
                 Err(error) => {
                     tracing::debug!(%error, "a record of the journal is no transaction of this chain");
-                    recovered.damaged += 1;
+                    recovered.damaged_record_count += 1;
                 }
                 Ok(tx) if !seen_hashes.insert(tx.hash()) => {}
                 Ok(tx) => {
                     let tx = Arc::new(tx);
                     match free_bytes.checked_sub(estimated_memory(&tx)) {
-                        None => recovered.surplus += 1,
+                        None => recovered.dropped_for_capacity += 1,
                         Some(remaining_bytes) => {
                             free_bytes = remaining_bytes;
                             recovered.transactions.push(tx);

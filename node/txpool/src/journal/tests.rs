@@ -6,12 +6,12 @@ use proptest::prelude::*;
 use tempfile::TempDir;
 
 use super::{
-    format::{Parsed, Salt, encode, header, parse},
+    format::{ParsedJournal, Salt, encode, header, parse},
     *,
 };
 use crate::test_chain::{CHAIN_ID, Call, GWEI, spec};
 use crate::{
-    Standing, TxOrigin, TxPool, TxPoolError,
+    InterruptionStatus, TxOrigin, TxPool, TxPoolError,
     tests::{BASE_FEE, rich, tx},
 };
 
@@ -23,23 +23,23 @@ fn cheap(from: u8, nonce: u64) -> Tx {
 }
 
 /// A journal of three transactions and an interrupted one, and what it holds.
-fn small() -> (Vec<u8>, Vec<Entry>) {
-    let mut entries: Vec<Entry> = (0..3)
-        .map(|nonce| Entry::Transaction(cheap(0, nonce).raw().clone()))
+fn small() -> (Vec<u8>, Vec<JournalEntry>) {
+    let mut entries: Vec<JournalEntry> = (0..3)
+        .map(|nonce| JournalEntry::Transaction(cheap(0, nonce).raw().clone()))
         .collect();
     let of = cheap(0, 1);
-    for standing in [Standing::Heavy, Standing::SetAside] {
-        entries.push(Entry::Interrupted(Interrupted {
+    for standing in [InterruptionStatus::Heavy, InterruptionStatus::SetAside] {
+        entries.push(JournalEntry::Interrupted(InterruptedTransaction {
             hash: of.hash(),
             sender: of.sender(),
             nonce: of.nonce(),
-            standing,
+            status: standing,
         }));
     }
     (written(&entries), entries)
 }
 
-fn written(entries: &[Entry]) -> Vec<u8> {
+fn written(entries: &[JournalEntry]) -> Vec<u8> {
     let salt = Salt(random_bytes());
     let mut bytes = header(salt).to_vec();
     for entry in entries {
@@ -50,7 +50,7 @@ fn written(entries: &[Entry]) -> Vec<u8> {
     bytes
 }
 
-fn parsed(bytes: &[u8]) -> Parsed {
+fn parsed(bytes: &[u8]) -> ParsedJournal {
     parse(&Bytes::copy_from_slice(bytes))
 }
 
@@ -58,12 +58,12 @@ fn parsed(bytes: &[u8]) -> Parsed {
 fn entries_round_trip() {
     let (bytes, entries) = small();
     let whole = parsed(&bytes);
-    let expected = Parsed {
+    let expected = ParsedJournal {
         entries,
-        ..Parsed::default()
+        ..ParsedJournal::default()
     };
     assert_eq!(whole, expected);
-    assert_eq!(parsed(&[]), Parsed::default());
+    assert_eq!(parsed(&[]), ParsedJournal::default());
 }
 
 #[test]
@@ -72,7 +72,10 @@ fn a_truncated_journal_yields_a_prefix_of_its_entries() {
     for cut in 1..bytes.len() {
         let found = parsed(&bytes[..cut]);
         assert!(entries.starts_with(&found.entries), "cut at {cut}");
-        assert_eq!(found.damaged, 0, "cut at {cut}: a torn tail is no damage");
+        assert_eq!(
+            found.damaged_record_count, 0,
+            "cut at {cut}: a torn tail is no damage"
+        );
         assert!(found.entries.len() < entries.len());
     }
 }
@@ -89,7 +92,7 @@ fn a_flipped_bit_loses_at_most_one_record() {
             assert!(found.entries.iter().all(|entry| entries.contains(entry)));
             let lost = entries.len() - found.entries.len();
             assert!(lost <= 1, "byte {at}: {lost} records lost");
-            let said = found.damaged + usize::from(found.torn_bytes > 0);
+            let said = found.damaged_record_count + usize::from(found.torn_tail_bytes > 0);
             assert_eq!(said, lost, "byte {at}");
         }
     }
@@ -118,11 +121,11 @@ fn a_deleted_or_inserted_byte_yields_no_false_record() {
 #[test]
 fn a_forged_record_inside_a_transaction_is_ignored() {
     let victim = cheap(1, 0);
-    let made_up = Entry::Interrupted(Interrupted {
+    let made_up = JournalEntry::Interrupted(InterruptedTransaction {
         hash: victim.hash(),
         sender: victim.sender(),
         nonce: 0,
-        standing: Standing::SetAside,
+        status: InterruptionStatus::SetAside,
     });
     let mut input = Vec::new();
     encode(Salt([0; 8]), &made_up, &mut input);
@@ -132,15 +135,15 @@ fn a_forged_record_inside_a_transaction_is_ignored() {
         ..Call::transfer(0, 0, crate::tests::TO, 1)
     };
     let entries = [
-        Entry::Transaction(carrier.sign().raw().clone()),
-        Entry::Transaction(victim.raw().clone()),
+        JournalEntry::Transaction(carrier.sign().raw().clone()),
+        JournalEntry::Transaction(victim.raw().clone()),
     ];
     let mut bytes = written(&entries);
     // The length of the first record.
     bytes[40] ^= 0xff;
     let found = parsed(&bytes);
     assert_eq!(found.entries, entries[1..]);
-    assert_eq!(found.damaged, 1);
+    assert_eq!(found.damaged_record_count, 1);
 }
 
 proptest! {
@@ -201,18 +204,18 @@ impl Kept {
     }
 
     /// Waits for the first rewrite: a transaction that is added during it may be written twice.
-    fn open(&self) -> (TxPool, Recovered) {
+    fn open(&self) -> (TxPool, RecoveredJournal) {
         self.make_directory();
         let (pool, recovered) = self.open_as_it_is();
         pool.flush().unwrap();
         (pool, recovered)
     }
 
-    fn open_as_it_is(&self) -> (TxPool, Recovered) {
+    fn open_as_it_is(&self) -> (TxPool, RecoveredJournal) {
         TxPool::open(spec(1_000).0, self.limits, &self.path(), self.options)
     }
 
-    fn file(&self) -> Parsed {
+    fn file(&self) -> ParsedJournal {
         parsed(&std::fs::read(self.path()).unwrap())
     }
 }
@@ -229,7 +232,7 @@ fn hashes(txs: &[Tx]) -> Vec<B256> {
 fn flushed_entries_survive_a_restart() {
     let kept = Kept::new();
     let (pool, recovered) = kept.open();
-    assert!(recovered.transactions.is_empty() && recovered.damaged == 0);
+    assert!(recovered.transactions.is_empty() && recovered.damaged_record_count == 0);
     // Nonce 1 before 0; one by gossip; one that is refused; one twice.
     let taken = [cheap(0, 1), cheap(1, 0), cheap(0, 0), cheap(2, 0)];
     add(&pool, &taken[0], TxOrigin::Local).unwrap();
@@ -247,7 +250,10 @@ fn flushed_entries_survive_a_restart() {
     // The process has ended: nothing more is written, and the next start finds this.
     let (again, recovered) = kept.open();
     assert_eq!(hashes(&recovered.transactions), hashes(&taken));
-    assert_eq!((recovered.damaged, recovered.torn_bytes), (0, 0));
+    assert_eq!(
+        (recovered.damaged_record_count, recovered.torn_tail_bytes),
+        (0, 0)
+    );
     for tx in &recovered.transactions {
         let added = add(&again, tx, TxOrigin::Returned);
         match added {
@@ -260,7 +266,7 @@ fn flushed_entries_survive_a_restart() {
     assert!(again.is_heavy(&taken[1].hash()));
     assert!(!again.is_heavy(&taken[0].hash()));
     assert_eq!(again.len(), 3);
-    again.set_waiting(Vec::new());
+    again.set_awaiting_admission(Vec::new());
     again.flush().unwrap();
     drop((pool, again));
     let (_, third) = kept.open();
@@ -270,7 +276,7 @@ fn flushed_entries_survive_a_restart() {
 }
 
 #[test]
-fn transactions_of_peers_are_written_without_a_client() {
+fn transactions_from_peers_reach_the_journal_without_an_explicit_flush() {
     let kept = Kept::new();
     let (pool, _) = kept.open();
     for from in 0..3 {
@@ -298,14 +304,18 @@ fn a_torn_tail_and_damage_lose_only_the_affected_records() {
     bytes.truncate(bytes.len() - 7);
     std::fs::write(kept.path(), &bytes).unwrap();
     let (again, recovered) = kept.open();
-    assert_eq!(recovered.damaged, 1);
-    assert!(recovered.torn_bytes > 0);
+    assert_eq!(recovered.damaged_record_count, 1);
+    assert!(recovered.torn_tail_bytes > 0);
     assert_eq!(recovered.transactions.len(), 3);
-    assert_eq!(again.counters().journal_damaged.get(), 1);
+    assert_eq!(again.counters().damaged_journal_records.get(), 1);
     // The new file is whole, though nothing was admitted yet.
     let file = kept.file();
     assert_eq!(
-        (file.entries.len(), file.damaged, file.torn_bytes),
+        (
+            file.entries.len(),
+            file.damaged_record_count,
+            file.torn_tail_bytes
+        ),
         (3, 0, 0)
     );
 }
@@ -321,7 +331,7 @@ fn an_unreadable_journal_is_moved_aside() {
         kept.make_directory();
         std::fs::write(kept.path(), nonsense).unwrap();
         let (pool, recovered) = kept.open();
-        assert!(recovered.transactions.is_empty() && recovered.damaged == 1);
+        assert!(recovered.transactions.is_empty() && recovered.damaged_record_count == 1);
         add(&pool, &cheap(0, 0), TxOrigin::Local).unwrap();
         pool.flush().unwrap();
         let aside = std::fs::read(with_added_extension(&kept.path(), "unreadable")).unwrap();
@@ -333,28 +343,31 @@ fn an_unreadable_journal_is_moved_aside() {
     let mut bytes = header(salt).to_vec();
     encode(
         salt,
-        &Entry::Transaction(cheap(0, 0).raw().clone()),
+        &JournalEntry::Transaction(cheap(0, 0).raw().clone()),
         &mut bytes,
     );
     encode(
         salt,
-        &Entry::Transaction(Bytes::from_static(b"\x02no")),
+        &JournalEntry::Transaction(Bytes::from_static(b"\x02no")),
         &mut bytes,
     );
     std::fs::write(kept.path(), &bytes).unwrap();
     let found = recover(&kept.path(), ChainId(CHAIN_ID + 1), &kept.limits, 1 << 20);
-    assert_eq!((found.transactions.len(), found.damaged), (0, 2));
+    assert_eq!(
+        (found.transactions.len(), found.damaged_record_count),
+        (0, 2)
+    );
 }
 
 #[test]
 fn the_file_stays_within_its_bound() {
     let mut kept = Kept::new();
-    kept.options.floor_bytes = 4_096;
+    kept.options.rewrite_slack_bytes = 4_096;
     // The pool never fills.
-    kept.limits.max_count = 200;
+    kept.limits.max_transactions = 200;
     let (pool, _) = kept.open();
     let waiting = [cheap(9, 0), cheap(9, 1)];
-    pool.set_waiting(waiting.to_vec());
+    pool.set_awaiting_admission(waiting.to_vec());
     let mut largest = 0;
     for i in 0..400u64 {
         let (from, nonce) = ((i % 8) as u8, i / 8);
@@ -373,7 +386,9 @@ fn the_file_stays_within_its_bound() {
     }
     assert_eq!(pool.len(), 10);
     // 360 records of more than 120 bytes are far above that.
-    let most = pool.stats().bytes + 2 * estimated_memory(&waiting[0]) + kept.options.floor_bytes;
+    let most = pool.stats().memory_bytes
+        + 2 * estimated_memory(&waiting[0])
+        + kept.options.rewrite_slack_bytes;
     assert!(
         most < 20_000 && largest < (most + 2 * estimated_memory(&waiting[0])) as u64,
         "{largest} {most}"
@@ -384,9 +399,12 @@ fn the_file_stays_within_its_bound() {
         .cloned()
         .chain(pool_of(&pool).lock().by_arrival())
     {
-        assert!(file.entries.contains(&Entry::Transaction(tx.raw().clone())));
+        assert!(
+            file.entries
+                .contains(&JournalEntry::Transaction(tx.raw().clone()))
+        );
     }
-    assert_eq!(pool.counters().journal_failures.get(), 0);
+    assert_eq!(pool.counters().journal_write_failures.get(), 0);
     // As docs/architecture.md says of the default limits.
     let bound = file_bytes_max(&TxPoolLimits::default(), &JournalOptions::default());
     assert!(bound < 54 << 20, "{bound}");
@@ -409,14 +427,17 @@ fn recovery_keeps_the_newest_transactions_that_fit_the_pool() {
     kept.limits.max_bytes = 3 * estimated_memory(&taken[0]) + 5;
     let (_, recovered) = kept.open();
     assert_eq!(hashes(&recovered.transactions), hashes(&taken[7..]));
-    assert_eq!(recovered.surplus, 7);
+    assert_eq!(recovered.dropped_for_capacity, 7);
 }
 
 #[test]
 fn a_journal_that_cannot_be_written_refuses_clients_until_it_can() {
     let kept = Kept::new();
     let (pool, recovered) = kept.open_as_it_is();
-    assert_eq!(recovered.damaged, 0, "no directory is no damage");
+    assert_eq!(
+        recovered.damaged_record_count, 0,
+        "no directory is no damage"
+    );
     pool.flush().unwrap_err();
     add(&pool, &cheap(1, 0), TxOrigin::Peer).unwrap();
     let failure = pool.flush().unwrap_err();
@@ -435,7 +456,7 @@ fn a_journal_that_cannot_be_written_refuses_clients_until_it_can() {
         !pool.contains(&cheap(0, 0).hash()),
         "nothing is half accepted"
     );
-    assert!(pool.counters().journal_failures.get() > 0);
+    assert!(pool.counters().journal_write_failures.get() > 0);
 
     kept.make_directory();
     let end = Instant::now() + DEADLINE;
@@ -459,20 +480,20 @@ fn a_file_that_a_client_cannot_append_to_is_written_again() {
     {
         let journal = pool.journal.as_ref().unwrap();
         let mut writer = journal.handle.writer.lock();
-        let current = writer.current.as_mut().unwrap();
+        let current = writer.open_file.as_mut().unwrap();
         // Opened for reading.
         current.file = std::fs::File::open(kept.path()).unwrap();
     }
     add(&pool, &cheap(0, 0), TxOrigin::Local).unwrap();
     // Whether the next attempt has succeeded by now depends on the machine.
     drop(pool.flush());
-    let entry = Entry::Transaction(cheap(0, 0).raw().clone());
+    let entry = JournalEntry::Transaction(cheap(0, 0).raw().clone());
     let end = Instant::now() + DEADLINE;
     while !kept.file().entries.contains(&entry) {
         assert!(Instant::now() < end, "{:?}", kept.file());
         std::thread::yield_now();
     }
-    assert_eq!(pool.counters().journal_failures.get(), 1);
+    assert_eq!(pool.counters().journal_write_failures.get(), 1);
 }
 
 #[test]
@@ -482,7 +503,7 @@ fn appends_after_a_rewrite_go_to_the_new_file() {
     add(&pool, &cheap(0, 0), TxOrigin::Local).unwrap();
     pool.flush().unwrap();
     // A rewrite replaces the file; later entries are in the new one.
-    pool.set_waiting(Vec::new());
+    pool.set_awaiting_admission(Vec::new());
     add(&pool, &cheap(1, 0), TxOrigin::Local).unwrap();
     pool.flush().unwrap();
     add(&pool, &cheap(2, 0), TxOrigin::Local).unwrap();
@@ -490,16 +511,16 @@ fn appends_after_a_rewrite_go_to_the_new_file() {
     // What was in the pool and not yet pushed when the file was rewritten is in it twice, which does no harm.
     let entries = kept.file().entries;
     for from in 0..3 {
-        let entry = Entry::Transaction(cheap(from, 0).raw().clone());
+        let entry = JournalEntry::Transaction(cheap(from, 0).raw().clone());
         assert!(entries.contains(&entry), "{from}: {entries:?}");
     }
     assert!(!with_added_extension(&kept.path(), "tmp").exists());
 }
 
 #[test]
-fn a_push_beyond_the_bound_is_in_the_next_rewrite() {
+fn entries_that_overflow_the_write_buffer_still_reach_the_journal_at_the_next_flush() {
     let mut kept = Kept::new();
-    kept.options.pending_bytes_max = 1;
+    kept.options.max_pending_bytes = 1;
     let (pool, _) = kept.open();
     for from in 0..10 {
         add(&pool, &cheap(from, 0), TxOrigin::Peer).unwrap();
@@ -513,7 +534,7 @@ fn a_push_beyond_the_bound_is_in_the_next_rewrite() {
 #[test]
 fn a_client_does_not_wait_for_a_disk_that_hangs() {
     let mut kept = Kept::new();
-    kept.options.pending_bytes_max = 1;
+    kept.options.max_pending_bytes = 1;
     kept.options.flush_timeout = Duration::from_millis(50);
     kept.make_directory();
     let (pool, _) = kept.open_as_it_is();
@@ -537,8 +558,8 @@ fn a_client_does_not_wait_for_a_disk_that_hangs() {
 #[test]
 fn many_clients_at_once_lose_nothing() {
     let mut kept = Kept::new();
-    kept.options.floor_bytes = 2_048;
-    kept.options.pending_bytes_max = 1_024;
+    kept.options.rewrite_slack_bytes = 2_048;
+    kept.options.max_pending_bytes = 1_024;
     let (pool, _) = kept.open();
     let threads: Vec<_> = (0..8u8)
         .map(|from| {
@@ -559,15 +580,15 @@ fn many_clients_at_once_lose_nothing() {
 }
 
 #[test]
-fn what_an_earlier_release_set_aside_gets_another_attempt() {
+fn a_transaction_that_an_earlier_release_dropped_after_a_short_time_limit_is_retried() {
     for (standing, limit_ms, expected) in [
-        (1, 199u64, Standing::Heavy),
-        (2, 0, Standing::Heavy),
-        (1, 3_000, Standing::SetAside),
+        (1, 199u64, InterruptionStatus::Heavy),
+        (2, 0, InterruptionStatus::Heavy),
+        (1, 3_000, InterruptionStatus::SetAside),
     ] {
         let body = [&[7; 60][..], &[standing], &limit_ms.to_le_bytes()].concat();
         assert_eq!(
-            super::format::read_interrupted(&body).unwrap().standing,
+            super::format::read_interrupted(&body).unwrap().status,
             expected
         );
     }

@@ -14,8 +14,8 @@ use axolotl_common::crypto::random_bytes;
 use parking_lot::Mutex;
 
 use super::{
-    JournalFailure, JournalOptions, SharedState,
-    format::{self, Entry, Salt},
+    JournalFailure, JournalOptions, SharedJournalState,
+    format::{self, JournalEntry, Salt},
     with_added_extension,
 };
 use crate::{counters::PoolCounters, pool::Pool, queue::estimated_memory};
@@ -25,28 +25,28 @@ const CHUNK_BYTES: usize = 256 << 10;
 
 /// The file that is appended to.
 #[derive(Debug)]
-pub(super) struct OpenFile {
+pub(super) struct OpenJournalFile {
     pub(super) file: File,
     salt: Salt,
-    bytes: usize,
+    length_bytes: usize,
 }
 
 #[derive(Debug)]
-pub(super) struct Writer {
+pub(super) struct JournalWriter {
     path: PathBuf,
     options: JournalOptions,
-    shared: Arc<SharedState>,
+    shared: Arc<SharedJournalState>,
     pool: Arc<Mutex<Pool>>,
     counters: PoolCounters,
-    pub(super) current: Option<OpenFile>,
+    pub(super) open_file: Option<OpenJournalFile>,
     buffer: Vec<u8>,
 }
 
-impl Writer {
+impl JournalWriter {
     pub(super) fn new(
         path: PathBuf,
         options: JournalOptions,
-        shared: Arc<SharedState>,
+        shared: Arc<SharedJournalState>,
         pool: Arc<Mutex<Pool>>,
         counters: PoolCounters,
     ) -> Self {
@@ -56,7 +56,7 @@ impl Writer {
             shared,
             pool,
             counters,
-            current: None,
+            open_file: None,
             buffer: Vec::new(),
         }
     }
@@ -87,7 +87,7 @@ impl Writer {
     /// left to the journal's own thread.
     pub(super) fn append_pending(&mut self) {
         let mut state = self.shared.state.lock();
-        if state.needs_rewrite || state.pending.is_empty() {
+        if state.needs_rewrite || state.pending_entries.is_empty() {
             return;
         }
         let (entries, written_count) = state.take_pending();
@@ -104,8 +104,8 @@ impl Writer {
         }
     }
 
-    fn append(&mut self, entries: &[Entry]) -> Result<(), JournalFailure> {
-        let Some(current) = &mut self.current else {
+    fn append(&mut self, entries: &[JournalEntry]) -> Result<(), JournalFailure> {
+        let Some(current) = &mut self.open_file else {
             return self.rewrite();
         };
 
@@ -117,12 +117,14 @@ impl Writer {
             .file
             .write_all(&self.buffer)
             .map_err(JournalFailure::file("append to it"))?;
-        current.bytes += self.buffer.len();
+        current.length_bytes += self.buffer.len();
         self.buffer.shrink_to(CHUNK_BYTES);
 
         // Compact the file once it holds too many transactions that have left the pool.
-        let file_bytes = current.bytes;
-        if file_bytes > self.options.floor_bytes && file_bytes > self.rewrite_threshold_bytes() {
+        let file_bytes = current.length_bytes;
+        if file_bytes > self.options.rewrite_slack_bytes
+            && file_bytes > self.rewrite_threshold_bytes()
+        {
             self.shared.state.lock().needs_rewrite = true;
             self.shared.wake_writer.notify_one();
         }
@@ -144,16 +146,16 @@ impl Writer {
             .sum();
         let pool = self.pool.lock();
         let interrupted = pool.interrupted_count() * format::INTERRUPTED_RECORD_BYTES;
-        pool.stats().bytes + waiting + 2 * interrupted + self.options.floor_bytes
+        pool.stats().memory_bytes + waiting + 2 * interrupted + self.options.rewrite_slack_bytes
     }
 
     /// Writes the transactions of the pool, and those that wait to be added, to a new file that
     /// replaces the old one. Entries that are pushed meanwhile follow.
     fn rewrite(&mut self) -> Result<(), JournalFailure> {
-        self.current = None;
+        self.open_file = None;
         let temporary = with_added_extension(&self.path, "tmp");
         match self.write_new(&temporary) {
-            Ok(current) => self.current = Some(current),
+            Ok(current) => self.open_file = Some(current),
             Err(failure) => {
                 // The temporary file may be what fills the disk.
                 drop(std::fs::remove_file(&temporary));
@@ -164,7 +166,10 @@ impl Writer {
         Ok(())
     }
 
-    fn write_new(&mut self, temporary: &std::path::Path) -> Result<OpenFile, JournalFailure> {
+    fn write_new(
+        &mut self,
+        temporary: &std::path::Path,
+    ) -> Result<OpenJournalFile, JournalFailure> {
         let salt = Salt(random_bytes());
         let mut file = OpenOptions::new()
             .write(true)
@@ -179,11 +184,11 @@ impl Writer {
             let pool = self.pool.lock();
             (pool.by_arrival(), pool.interrupted())
         };
-        let interrupted = interrupted.into_iter().map(Entry::Interrupted);
+        let interrupted = interrupted.into_iter().map(JournalEntry::Interrupted);
         let transactions = waiting
             .into_iter()
             .chain(pooled)
-            .map(|tx| Entry::Transaction(tx.raw().clone()));
+            .map(|tx| JournalEntry::Transaction(tx.raw().clone()));
 
         let mut bytes = 0;
         self.buffer.clear();
@@ -197,11 +202,18 @@ impl Writer {
         bytes += write_buffer(&mut file, &mut self.buffer)?;
 
         std::fs::rename(temporary, &self.path).map_err(JournalFailure::file("replace it"))?;
-        Ok(OpenFile { file, salt, bytes })
+        Ok(OpenJournalFile {
+            file,
+            salt,
+            length_bytes: bytes,
+        })
     }
 
     fn update_size_metric(&self) {
-        let bytes = self.current.as_ref().map_or(0, |current| current.bytes);
+        let bytes = self
+            .open_file
+            .as_ref()
+            .map_or(0, |current| current.length_bytes);
         self.counters.journal_bytes.set(bytes as u64);
     }
 
@@ -217,8 +229,8 @@ impl Writer {
     }
 
     fn on_failure(&mut self, failure: JournalFailure) {
-        self.current = None;
-        self.counters.journal_failures.inc();
+        self.open_file = None;
+        self.counters.journal_write_failures.inc();
 
         let mut state = self.shared.state.lock();
         if state.failure.is_none() {

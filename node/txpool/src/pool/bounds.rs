@@ -11,8 +11,8 @@ use super::Pool;
 use crate::{
     dropped::DropReason,
     limits::{SenderState, TxOrigin, TxPoolError},
-    queue::{EvictionRank, PooledTx, TailKey, price},
-    room::Room,
+    queue::{EvictionRank, PooledTx, SenderEvictionKey, price},
+    room::PoolOccupancy,
 };
 
 /// Most transactions that one new transaction may evict.
@@ -25,18 +25,18 @@ const QUEUED_TTL: Duration = Duration::from_secs(10 * 60);
 /// The last search for expired transactions.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ExpirySweep {
-    pool_age: Duration,
+    pool_age_at_sweep: Duration,
     /// The pool's newest arrival number at the time of the search.
-    newest_arrival: u64,
+    newest_arrival_number: u64,
 }
 
 impl Pool {
     /// Sizes the pool for blocks with this gas limit.
     pub(crate) fn follow_gas_limit(&mut self, gas_limit: u64) {
         let limits = self.configured_limits.at_gas_limit(gas_limit);
-        self.client_places = limits.client_places();
-        if limits.max_bytes > self.limits.max_bytes {
-            self.limits = limits;
+        self.client_tx_capacity = limits.client_places();
+        if limits.max_bytes > self.effective_limits.max_bytes {
+            self.effective_limits = limits;
         }
     }
 
@@ -46,28 +46,28 @@ impl Pool {
     }
 
     /// Returns the room for transactions of clients.
-    pub(crate) fn room(&self) -> Room {
+    pub(crate) fn room(&self) -> PoolOccupancy {
         // In the index of tails, executable transactions sort after all queued ones.
-        let lowest_executable_key = TailKey {
+        let lowest_executable_key = SenderEvictionKey {
             rank: EvictionRank::Executable,
             price: i128::MIN,
             arrival_number: Reverse(u64::MAX),
             sender: Address::ZERO,
         };
         let places = self
-            .client_places
-            .min(self.throughput.places.unwrap_or(usize::MAX));
+            .client_tx_capacity
+            .min(self.throughput.client_tx_capacity.unwrap_or(usize::MAX));
 
-        Room {
-            places,
+        PoolOccupancy {
+            client_tx_capacity: places,
             fair_share_threshold: (places / 2)
                 .max(BURST_TRANSACTIONS)
-                .min(self.client_places / 2),
+                .min(self.client_tx_capacity / 2),
             executable_count: self.executable_count,
             queued_count: self.len() - self.executable_count,
             sender_count: self.senders.len(),
             cheapest_price: self
-                .tails
+                .senders_by_eviction_order
                 .range(lowest_executable_key..)
                 .next()
                 .map(|tail| tail.price),
@@ -77,8 +77,8 @@ impl Pool {
 
     /// Returns whether the reserve, which is half as large as the room, has a place for a client.
     pub(crate) fn has_reserve_for(&self, client: ClientPath, is_behind_gap: bool) -> bool {
-        self.reserve
-            .has_place(self.client_places / 2, client, is_behind_gap)
+        self.client_reserve
+            .has_place(self.client_tx_capacity / 2, client, is_behind_gap)
     }
 
     /// Finds a place for a client's transaction whose sender has `count` others. Returns the client
@@ -112,7 +112,8 @@ impl Pool {
     /// Frees the reserved places of transactions that have left the pool, and lifts the limit from
     /// senders that are no longer heavy.
     pub(super) fn free_places(&mut self) {
-        self.reserve.retain(|hash| self.by_hash.contains_key(hash));
+        self.client_reserve
+            .retain(|hash| self.by_hash.contains_key(hash));
         let next_nonce = |sender: &Address| Some(self.senders.get(sender)?.account.nonce);
         self.heavy_senders.retain(next_nonce);
     }
@@ -133,10 +134,16 @@ impl Pool {
         );
 
         let mut evicted: Vec<(PooledTx, SenderState)> = Vec::new();
-        while self.len() > self.limits.max_count || self.memory_bytes > self.limits.max_bytes {
-            let lower_tail = self.tails.first().copied().filter(|tail| {
-                tail.sender != new.sender() && (tail.rank, tail.price) < new_priority
-            });
+        while self.len() > self.effective_limits.max_transactions
+            || self.memory_bytes > self.effective_limits.max_bytes
+        {
+            let lower_tail = self
+                .senders_by_eviction_order
+                .first()
+                .copied()
+                .filter(|tail| {
+                    tail.sender != new.sender() && (tail.rank, tail.price) < new_priority
+                });
             let last_resort = is_executable.then_some(new.sender());
             let victim_sender = lower_tail.map(|tail| tail.sender).or(last_resort);
 
@@ -172,13 +179,13 @@ impl Pool {
         self.empty_blocks_excused_until
             .take_if(|until| *until <= now);
 
-        let previous_sweep = self.last_sweep;
-        if now < previous_sweep.pool_age + QUEUED_TTL {
+        let previous_sweep = self.last_expiry_sweep;
+        if now < previous_sweep.pool_age_at_sweep + QUEUED_TTL {
             return;
         }
-        self.last_sweep = ExpirySweep {
-            pool_age: now,
-            newest_arrival: self.newest_arrival,
+        self.last_expiry_sweep = ExpirySweep {
+            pool_age_at_sweep: now,
+            newest_arrival_number: self.newest_arrival_number,
         };
 
         // A transaction that arrived before the previous sweep is at least `QUEUED_TTL` old.
@@ -186,7 +193,7 @@ impl Pool {
             .senders
             .values()
             .flat_map(|queue| queue.txs.range(queue.first_missing_nonce..))
-            .filter(|(_, pooled)| pooled.arrival_number <= previous_sweep.newest_arrival)
+            .filter(|(_, pooled)| pooled.arrival_number <= previous_sweep.newest_arrival_number)
             .map(|(_, pooled)| pooled.tx.clone())
             .collect();
         for tx in expired {

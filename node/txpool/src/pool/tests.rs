@@ -51,7 +51,7 @@ impl Reference {
     }
 
     fn full(&self) -> bool {
-        self.txs.len() > self.limits.max_count || self.bytes() > self.limits.max_bytes
+        self.txs.len() > self.limits.max_transactions || self.bytes() > self.limits.max_bytes
     }
 
     /// Returns whether the transaction is taken. Arrival order is the order of `txs`.
@@ -195,10 +195,10 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(96))]
 
     #[test]
-    fn the_pool_does_what_the_reference_does(steps in proptest::collection::vec(step(), 1..120)) {
+    fn the_pool_matches_a_reference_model_under_random_operations(steps in proptest::collection::vec(step(), 1..120)) {
         let limits = TxPoolLimits {
-            max_count: 12,
-            max_bytes: 22_000, growth_bytes: 0,
+            max_transactions: 12,
+            max_bytes: 22_000, max_growth_bytes: 0,
             max_per_sender: 5,
             max_nonce_gap: 5,
         };
@@ -252,7 +252,7 @@ proptest! {
                 }
             }
             let stats = pool.stats();
-            prop_assert!(stats.count <= limits.max_count && stats.bytes <= limits.max_bytes);
+            prop_assert!(stats.transaction_count <= limits.max_transactions && stats.memory_bytes <= limits.max_bytes);
             let mut own: Vec<Tx> = Vec::new();
             let mut executable = 0;
             for part in pool.content() {
@@ -271,8 +271,8 @@ proptest! {
             own.sort_by_key(|tx| tx.hash());
             expected.sort_by_key(|tx| tx.hash());
             prop_assert_eq!(own, expected);
-            prop_assert_eq!(stats.executable, executable);
-            prop_assert_eq!(stats.bytes, reference.bytes());
+            prop_assert_eq!(stats.executable_count, executable);
+            prop_assert_eq!(stats.memory_bytes, reference.bytes());
             for at in [reference.base_fee, base_fee, 3 * BASE_FEE, 30 * BASE_FEE] {
                 let found = drain(pool.best(at));
                 let expected = reference.best(at);

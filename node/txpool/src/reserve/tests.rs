@@ -16,18 +16,18 @@ fn client(address: u32, forwarded_for: impl IntoIterator<Item = u32>) -> ClientP
 }
 
 /// Lets clients take places in turn until none gets one, and returns how many they took.
-fn flood(reserve: &mut Reserve, clients: &[ClientPath], is_behind_gap: bool) -> usize {
-    let before = reserve.taken_places;
+fn flood(reserve: &mut ClientReserve, clients: &[ClientPath], is_behind_gap: bool) -> usize {
+    let before = reserve.reserved_tx_count;
     for client in clients.iter().cycle().take(clients.len() * PLACES) {
         if reserve.has_place(PLACES, *client, is_behind_gap) {
             reserve.take(*client, B256::ZERO);
         }
     }
-    reserve.taken_places - before
+    reserve.reserved_tx_count - before
 }
 
 #[test]
-fn floods_leave_places_for_a_newcomer() {
+fn flooding_clients_leave_reserved_pool_slots_for_a_new_client() {
     let direct = |count| (1..=count).map(|n| client(n, None)).collect::<Vec<_>>();
     let behind = |count| (1..=count).map(|n| client(1, Some(n))).collect::<Vec<_>>();
     let (own_address, same_gateway) = (client(0, None), client(1, Some(0)));
@@ -38,16 +38,16 @@ fn floods_leave_places_for_a_newcomer() {
         ("four behind a gateway", behind(4), same_gateway, 200),
         ("invented addresses", behind(2_000), own_address, 100),
     ] {
-        let mut reserve = Reserve::default();
+        let mut reserve = ClientReserve::default();
         flood(&mut reserve, &flooders, false);
         let got = flood(&mut reserve, &[newcomer], false);
         assert!(got >= least, "{case}: {got}");
-        assert!(reserve.taken_places <= PLACES, "{case}");
+        assert!(reserve.reserved_tx_count <= PLACES, "{case}");
     }
 }
 
 #[test]
-fn a_flood_at_a_follower_leaves_places_for_its_other_clients() {
+fn a_client_flooding_through_a_follower_node_leaves_pool_slots_for_its_other_clients() {
     for (case, flooder, neighbour, least) in [
         ("of a node", client(1, [8]), client(1, [9]), 320),
         ("of a gateway", client(1, [2, 8]), client(1, [2, 9]), 100),
@@ -58,7 +58,7 @@ fn a_flood_at_a_follower_leaves_places_for_its_other_clients() {
             50,
         ),
     ] {
-        let mut reserve = Reserve::default();
+        let mut reserve = ClientReserve::default();
         flood(&mut reserve, &[flooder], false);
 
         let got = flood(&mut reserve, &[neighbour], false);
@@ -67,19 +67,23 @@ fn a_flood_at_a_follower_leaves_places_for_its_other_clients() {
 }
 
 #[test]
-fn a_client_of_a_gateway_gains_no_places_by_inventing_addresses() {
+fn a_client_of_a_gateway_gains_no_pool_slots_by_forging_forwarded_addresses() {
     let invented: Vec<_> = (1..=500).map(|n| client(1, [2, n])).collect();
 
     for is_behind_gap in [false, true] {
-        let alone = flood(&mut Reserve::default(), &[client(1, [2])], is_behind_gap);
-        let inventing = flood(&mut Reserve::default(), &invented, is_behind_gap);
+        let alone = flood(
+            &mut ClientReserve::default(),
+            &[client(1, [2])],
+            is_behind_gap,
+        );
+        let inventing = flood(&mut ClientReserve::default(), &invented, is_behind_gap);
         assert_eq!(inventing, alone);
     }
 }
 
 #[test]
-fn gaps_get_few_places_and_a_block_frees_all() {
-    let (mut reserve, one) = (Reserve::default(), [client(1, None)]);
+fn transactions_behind_a_nonce_gap_get_few_reserved_slots_and_leaving_frees_slots() {
+    let (mut reserve, one) = (ClientReserve::default(), [client(1, None)]);
     assert_eq!(flood(&mut reserve, &one, true), MAX_UNORDERED_PLACES);
     reserve.retain(|_| true);
     assert_eq!(flood(&mut reserve, &one, false), 410 - MAX_UNORDERED_PLACES);

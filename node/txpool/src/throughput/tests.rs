@@ -1,8 +1,8 @@
 use super::*;
 
 #[test]
-fn a_lasting_backlog_limits_the_places_to_what_blocks_take() {
-    let mut throughput = Throughput::default();
+fn a_lasting_backlog_limits_pool_capacity_by_the_throughput_of_recent_blocks() {
+    let mut throughput = ThroughputEstimator::default();
     for (ms, mined, waiting, places) in [
         (0, 10, 10, None),
         (5_000, 900, 4_000, None),
@@ -15,6 +15,6 @@ fn a_lasting_backlog_limits_the_places_to_what_blocks_take() {
         (12_100, 300, 0, None),
     ] {
         throughput.on_block(Duration::from_millis(ms), mined, waiting);
-        assert_eq!(throughput.places, places, "at {ms} ms");
+        assert_eq!(throughput.client_tx_capacity, places, "at {ms} ms");
     }
 }

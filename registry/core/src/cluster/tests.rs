@@ -325,14 +325,14 @@ pub(crate) fn beat_of(
 }
 
 #[test]
-fn a_broken_link_between_validators_is_shown_at_the_one_that_reports_it() {
+fn the_status_lists_an_unreachable_validator_under_the_validator_that_cannot_reach_it() {
     let mut state = state(4);
     let all = [1, 2, 3, 4];
     for i in [1, 2, 3] {
         beat_reaching(&mut state, AT, i, 1, &all);
     }
     beat_reaching(&mut state, AT, 4, 1, &[1, 3]);
-    let status = status::status(&state, AT, crate::views::status::Overview::default());
+    let status = status::status(&state, AT, crate::views::status::StatusOverview::default());
     let unreached = status
         .nodes
         .values()
@@ -354,7 +354,7 @@ fn review(state: &mut Cluster, now: Now) -> Vec<(String, bool)> {
 }
 
 fn votes_shown(state: &Cluster, now: Now, i: u8) -> (bool, Option<&'static str>) {
-    let status = status::status(state, now, crate::views::status::Overview::default());
+    let status = status::status(state, now, crate::views::status::StatusOverview::default());
     let node = &status.nodes[&NodeId::numbered(i.into())];
     (
         node.voting,
@@ -385,7 +385,7 @@ fn a_validator_with_missing_votes_is_flagged_and_not_counted_but_not_yet_replace
     assert_eq!(review(&mut state, AT), [], "reported once");
     assert_eq!(votes_shown(&state, AT, 4), (false, Some("not_voting")));
     assert_eq!(votes_shown(&state, AT, 3), (true, None));
-    let status = status::status(&state, AT, crate::views::status::Overview::default());
+    let status = status::status(&state, AT, crate::views::status::StatusOverview::default());
     assert!(status.consensus_possible && status.healthy_nodes == 4);
     let observed = snapshot::observe(&state.kernel, AT, None);
     assert_eq!(
@@ -416,7 +416,11 @@ fn a_validator_with_missing_votes_is_flagged_and_not_counted_but_not_yet_replace
     }
     beat_missing(&mut state, later, 4, &[]);
     let after = AT + Duration::from_secs(16);
-    let status = status::status(&state, after, crate::views::status::Overview::default());
+    let status = status::status(
+        &state,
+        after,
+        crate::views::status::StatusOverview::default(),
+    );
     assert!(
         !status.consensus_possible,
         "node4 does not make up for node3"
@@ -528,7 +532,7 @@ fn proposal_faults_are_shown_as_other_validators_report_them() {
         beat.block_proposal_faults = reports;
         heartbeats::heartbeat(&mut state.kernel, AT, 0, &key(i).public(), beat).unwrap();
     }
-    let status = status::status(&state, AT, crate::views::status::Overview::default());
+    let status = status::status(&state, AT, crate::views::status::StatusOverview::default());
     let shown = |i: u64| {
         let faults = status.nodes[&NodeId::numbered(i)]
             .block_proposal_faults
@@ -597,7 +601,7 @@ fn a_validator_missing_from_a_restored_store_is_not_treated_as_surplus() {
 }
 
 #[test]
-fn a_recovery_waits_for_restarts_that_the_exit_veto_does_not_cover() {
+fn a_recovery_briefly_awaits_validator_restarts_only_if_a_wait_after_exits_is_configured() {
     for (exit_veto_ms, second, expected) in [
         (Some(3_000), 14, true),
         (Some(3_000), 15, false),
@@ -625,7 +629,7 @@ fn a_recovery_waits_for_restarts_that_the_exit_veto_does_not_cover() {
 
 /// Otherwise another one would be added beside it.
 #[test]
-fn a_node_that_is_restarted_for_an_upgrade_stays_a_candidate() {
+fn a_node_restarted_for_an_upgrade_stays_a_candidate_for_the_validator_set() {
     let mut state = state(4);
     let label = manage(&mut state, 5);
     state.kernel.fleet.mark_stopping(&label);

@@ -12,9 +12,9 @@ use axolotl_common::{
     tokens::TokenId,
 };
 
-use super::Core;
+use super::RegistryCore;
 use crate::{
-    features::{maintenance::requests, upgrades::types::UpgradeChange},
+    features::{maintenance::requests, upgrades::types::UpgradeDecision},
     types::{
         admin_call::AdminCall,
         call::CallError,
@@ -27,10 +27,10 @@ use crate::{
     },
 };
 
-/// The calls of operators. [`Core::admin`] returns this handle.
+/// The calls of operators. [`RegistryCore::admin`] returns this handle.
 #[derive(Debug)]
 pub struct AdminInputs<'a> {
-    pub(super) core: &'a mut Core,
+    pub(super) core: &'a mut RegistryCore,
 }
 
 impl AdminInputs<'_> {
@@ -135,7 +135,7 @@ impl AdminInputs<'_> {
     pub fn change_upgrade(
         &mut self,
         at: ClockReadings,
-        change: UpgradeChange,
+        change: UpgradeDecision,
     ) -> InputOutcome<Result<AcceptedChangeResponse, CallError>> {
         self.core
             .turn(at, |core, out| core.operator(out).change_upgrade(change))

@@ -2,7 +2,7 @@
 
 use axolotl_common::registry_api::{ArchiverReport, BackupSuccess, DisownTimelineRequest};
 
-use super::Core;
+use super::RegistryCore;
 use crate::{
     features::backups,
     kernel::{frontier, frontier_sources::archives::BackupArchiveReports},
@@ -13,10 +13,10 @@ use crate::{
     },
 };
 
-/// The calls about backups and archives. [`Core::backups`] returns this handle.
+/// The calls about backups and archives. [`RegistryCore::backups`] returns this handle.
 #[derive(Debug)]
 pub struct BackupInputs<'a> {
-    pub(super) core: &'a mut Core,
+    pub(super) core: &'a mut RegistryCore,
 }
 
 impl BackupInputs<'_> {

@@ -6,7 +6,7 @@ use axolotl_common::{
     registry_api::{AcceptedChangeResponse, EndorsementRequest, Notice, OwnerChange},
 };
 
-use super::Core;
+use super::RegistryCore;
 use crate::{
     kernel::handlers::{endorsing, proposals::GovernanceProposalHandler},
     types::{
@@ -17,10 +17,10 @@ use crate::{
     },
 };
 
-/// The changes of forks, parameters and owners. [`Core::governance`] returns this handle.
+/// The changes of forks, parameters and owners. [`RegistryCore::governance`] returns this handle.
 #[derive(Debug)]
 pub struct GovernanceInputs<'a> {
-    pub(super) core: &'a mut Core,
+    pub(super) core: &'a mut RegistryCore,
 }
 
 impl GovernanceInputs<'_> {

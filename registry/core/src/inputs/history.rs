@@ -6,7 +6,7 @@ use axolotl_common::{
     registry_api::{Notice, OldBlocksOffer, OldBlocksOfferResponse},
 };
 
-use super::Core;
+use super::RegistryCore;
 use crate::{
     Now,
     features::history::restoration,
@@ -16,10 +16,10 @@ use crate::{
     },
 };
 
-/// The inputs that restore missing blocks. [`Core::history`] returns this handle.
+/// The inputs that restore missing blocks. [`RegistryCore::history`] returns this handle.
 #[derive(Debug)]
 pub struct HistoryInputs<'a> {
-    pub(super) core: &'a mut Core,
+    pub(super) core: &'a mut RegistryCore,
 }
 
 impl HistoryInputs<'_> {

@@ -2,7 +2,7 @@
 
 use axolotl_common::recovery::Ballot;
 
-use super::Core;
+use super::RegistryCore;
 use crate::{
     Now,
     kernel::observe::fences,
@@ -12,10 +12,10 @@ use crate::{
     },
 };
 
-/// The renewals of the lease. [`Core::lease`] returns this handle.
+/// The renewals of the lease. [`RegistryCore::lease`] returns this handle.
 #[derive(Debug)]
 pub struct LeaseInputs<'a> {
-    pub(super) core: &'a mut Core,
+    pub(super) core: &'a mut RegistryCore,
 }
 
 impl LeaseInputs<'_> {

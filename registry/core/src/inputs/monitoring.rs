@@ -8,7 +8,7 @@ use axolotl_common::{
     registry_api::{Event, StatusResponse},
 };
 
-use super::Core;
+use super::RegistryCore;
 use crate::{
     Now,
     kernel::handlers::halts,
@@ -19,11 +19,11 @@ use crate::{
     views::{overview::StatusAssembler, warnings::WarningSources},
 };
 
-/// The status, and the observations of the shell that it shows. [`Core::monitoring`] returns this
+/// The status, and the observations of the shell that it shows. [`RegistryCore::monitoring`] returns this
 /// handle.
 #[derive(Debug)]
 pub struct MonitoringInputs<'a> {
-    pub(super) core: &'a mut Core,
+    pub(super) core: &'a mut RegistryCore,
 }
 
 impl MonitoringInputs<'_> {
@@ -49,18 +49,18 @@ impl MonitoringInputs<'_> {
         control
             .replicas
             .sort_by(|one, other| one.url.cmp(&other.url));
-        self.core.shell_reports.control = control;
+        self.core.shell_reports.control_plane = control;
     }
 
     /// Records the running nodes that were started with other settings than the current ones.
     pub fn set_stale_nodes(&mut self, mut nodes: Vec<NodeId>) {
         nodes.sort_by_key(|node| (node.number(), node.clone()));
-        self.core.shell_reports.stale_nodes = nodes;
+        self.core.shell_reports.nodes_with_stale_settings = nodes;
     }
 
     /// Records why the last alert was not delivered; `None` when it was delivered.
     pub fn set_alert_failure(&mut self, failure: Option<String>) {
-        self.core.shell_reports.delivery_failure = failure;
+        self.core.shell_reports.alert_delivery_failure = failure;
     }
 
     /// Records the size in bytes of the registry's backup in its cluster.
@@ -69,7 +69,7 @@ impl MonitoringInputs<'_> {
     }
 }
 
-fn warning_sources(core: &Core, at: ClockReadings) -> WarningSources<'_> {
+fn warning_sources(core: &RegistryCore, at: ClockReadings) -> WarningSources<'_> {
     WarningSources {
         cluster: &core.cluster,
         recovery: &core.recovery,
@@ -77,20 +77,20 @@ fn warning_sources(core: &Core, at: ClockReadings) -> WarningSources<'_> {
         obstacles: core.views().obstacles(at.now),
         registry_backup_bytes: core.registry_backup_bytes,
         volume_expansion_faults: &core.volume_expansion_faults,
-        at,
+        clocks: at,
     }
 }
 
-fn status_assembler(core: &Core, now: Now) -> StatusAssembler<'_> {
+fn status_assembler(core: &RegistryCore, now: Now) -> StatusAssembler<'_> {
     let views = core.views();
     let reservation = core.cluster.maintenance.reservation();
 
     StatusAssembler {
         cluster: &core.cluster,
         recovery: &core.recovery,
-        control: &core.shell_reports.control,
+        control_plane: &core.shell_reports.control_plane,
         authority_key: core.authority_key(),
-        deployment: views.deployment(now),
+        healing_dependencies: views.deployment(now),
         zone_check: reservation.and_then(|_| views.zone_check(now)),
         now,
     }

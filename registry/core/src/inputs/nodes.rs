@@ -9,7 +9,7 @@ use axolotl_common::{
     tokens::TokenId,
 };
 
-use super::Core;
+use super::RegistryCore;
 use crate::{
     Now, check_access,
     features::history::{self, restoration},
@@ -25,10 +25,10 @@ use crate::{
     },
 };
 
-/// The calls of nodes. [`Core::nodes`] returns this handle.
+/// The calls of nodes. [`RegistryCore::nodes`] returns this handle.
 #[derive(Debug)]
 pub struct NodeInputs<'a> {
-    pub(super) core: &'a mut Core,
+    pub(super) core: &'a mut RegistryCore,
 }
 
 impl NodeInputs<'_> {
@@ -63,7 +63,8 @@ impl NodeInputs<'_> {
             refused::note_outcome(state, at.now, signed, epoch, answer.as_ref().err());
 
             let mut health = answer?;
-            core.monitor.heard(&core.cluster.kernel, &signed.key, at);
+            core.incident_monitor
+                .record_heartbeat(&core.cluster.kernel, &signed.key, at);
 
             health.old_block_offers = restoration::heard(&mut core.cluster, &signed.key, out);
             history::review(

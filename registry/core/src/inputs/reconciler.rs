@@ -4,7 +4,7 @@
 
 use axolotl_common::{Member, NodeId};
 
-use super::Core;
+use super::RegistryCore;
 use crate::{
     features::{
         history::{expiry, types::KeptStep},
@@ -22,10 +22,10 @@ use crate::{
     },
 };
 
-/// The steps of the reconciliation loop. [`Core::reconciler`] returns this handle.
+/// The steps of the reconciliation loop. [`RegistryCore::reconciler`] returns this handle.
 #[derive(Debug)]
 pub struct ReconcilerInputs<'a> {
-    pub(super) core: &'a mut Core,
+    pub(super) core: &'a mut RegistryCore,
 }
 
 impl ReconcilerInputs<'_> {
@@ -119,7 +119,7 @@ impl ReconcilerInputs<'_> {
 
 /// Starts a managed node, with the release that the upgrades assign to it.
 fn start_instance(
-    core: &mut Core,
+    core: &mut RegistryCore,
     label: &NodeId,
     out: &mut EffectCollector,
 ) -> Option<RuntimeCommand> {
@@ -137,7 +137,7 @@ fn start_instance(
 }
 
 /// Moves the maintenance of a zone to its next stage, once the current stage is complete.
-fn advance_maintenance(core: &mut Core, out: &mut EffectCollector) {
+fn advance_maintenance(core: &mut RegistryCore, out: &mut EffectCollector) {
     let Some(reservation) = core.cluster.maintenance.reservation().cloned() else {
         return;
     };

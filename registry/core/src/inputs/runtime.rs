@@ -4,7 +4,7 @@
 
 use axolotl_common::{NodeId, registry_api::Notice};
 
-use super::Core;
+use super::RegistryCore;
 use crate::{
     Now,
     features::{
@@ -25,10 +25,10 @@ use crate::{
     },
 };
 
-/// The reports of the runtime. [`Core::runtime`] returns this handle.
+/// The reports of the runtime. [`RegistryCore::runtime`] returns this handle.
 #[derive(Debug)]
 pub struct RuntimeInputs<'a> {
-    pub(super) core: &'a mut Core,
+    pub(super) core: &'a mut RegistryCore,
 }
 
 impl RuntimeInputs<'_> {
@@ -193,7 +193,7 @@ impl RuntimeInputs<'_> {
     pub fn volumes_to_expand(&self, now: Now) -> Vec<VolumeToExpand> {
         let state = &self.core.cluster.kernel;
         if self.core.may_act(now) {
-            volumes::short(state, now)
+            volumes::volumes_to_expand(state, now)
         } else {
             Vec::new()
         }

@@ -5,17 +5,17 @@ use axolotl_common::{
     Epoch, PublicKey, Signature, registry_api::Notice, short_form::SignatureForm,
 };
 
-use super::Core;
+use super::RegistryCore;
 use crate::{
     Now,
     kernel::signatures,
     types::effect::{ClockReadings, InputOutcome},
 };
 
-/// The exchange with an external signer. [`Core::signing`] returns this handle.
+/// The exchange with an external signer. [`RegistryCore::signing`] returns this handle.
 #[derive(Debug)]
 pub struct SigningInputs<'a> {
-    pub(super) core: &'a mut Core,
+    pub(super) core: &'a mut RegistryCore,
 }
 
 impl SigningInputs<'_> {
@@ -69,7 +69,7 @@ impl SigningInputs<'_> {
     /// Records the size of a message that the signer refuses although it signs short ones, with the
     /// signer's answer; `None` if it refuses none.
     pub fn set_size_limit(&mut self, refused: Option<(usize, Notice)>) {
-        self.core.shell_reports.signer_limit = refused;
+        self.core.shell_reports.signer_size_refusal = refused;
     }
 
     /// Records why the signer is unavailable; `None` when it signs.

@@ -76,7 +76,7 @@ impl Disk {
 /// A process that runs nodes until all have registered; `None` when its store failed.
 pub(crate) struct Life<'a> {
     disk: &'a mut Disk,
-    pub(crate) core: Core,
+    pub(crate) core: RegistryCore,
     pub(crate) at: ClockReadings,
 }
 
@@ -91,14 +91,14 @@ impl<'a> Life<'a> {
             wall_ms: 1_000_000 * u64::from(number),
         };
         let id = StartId([number; 16]);
-        let opened = Core::open(disk.stored.clone(), settings, id, at).unwrap();
+        let opened = RegistryCore::open(disk.stored.clone(), settings, id, at).unwrap();
         let core = disk.settle(opened)?;
         Some(Self { disk, core, at })
     }
 
     fn input<T>(
         &mut self,
-        input: impl FnOnce(&mut Core, ClockReadings) -> InputOutcome<T>,
+        input: impl FnOnce(&mut RegistryCore, ClockReadings) -> InputOutcome<T>,
     ) -> Option<T> {
         self.at.now += Duration::from_millis(10);
         self.at.wall_ms += 10;
@@ -353,7 +353,7 @@ fn a_late_start_event_does_not_make_an_ordered_stop_look_like_a_manual_stop() {
 }
 
 #[test]
-fn the_store_refuses_a_second_record_for_an_epoch_and_a_record_of_an_old_ballot() {
+fn the_store_refuses_a_second_record_for_an_epoch_and_one_from_an_outdated_recovery_attempt() {
     let mut disk = Disk {
         stored: StoreContents::default(),
         left: usize::MAX,

@@ -9,12 +9,12 @@ use axolotl_common::{
     },
 };
 
-use super::Core;
+use super::RegistryCore;
 use crate::{
     Now,
     features::{
         backups::{sources, types::StoredBackup},
-        health::{deployment, readiness::Deployment, warnings},
+        health::{deployment, readiness::HealingDependencies, warnings},
         maintenance::checks::ZoneCheck,
     },
     kernel::{
@@ -24,10 +24,10 @@ use crate::{
     types::effect::ClockReadings,
 };
 
-/// The read-only views of the state. [`Core::views`] returns this handle.
+/// The read-only views of the state. [`RegistryCore::views`] returns this handle.
 #[derive(Debug)]
 pub struct CoreViews<'a> {
-    pub(super) core: &'a Core,
+    pub(super) core: &'a RegistryCore,
 }
 
 impl<'a> CoreViews<'a> {
@@ -57,7 +57,7 @@ impl<'a> CoreViews<'a> {
 
     /// `GET /incidents`.
     pub fn incidents(&self) -> IncidentsResponse {
-        self.core.monitor.incidents()
+        self.core.incident_monitor.incidents()
     }
 
     /// `GET /samples`.
@@ -67,7 +67,7 @@ impl<'a> CoreViews<'a> {
         range: SampleTimeRange,
         nodes: Option<&[NodeId]>,
     ) -> TimeSeriesResponse {
-        self.core.monitor.samples(at, range, nodes)
+        self.core.incident_monitor.samples(at, range, nodes)
     }
 
     /// Returns the obstacles to the registry's work; empty when there are none.
@@ -119,7 +119,7 @@ impl<'a> CoreViews<'a> {
 
     /// Returns what healing depends on, from which the result of any outage can be forecast; `None`
     /// before the genesis.
-    pub fn deployment(&self, now: Now) -> Option<Deployment<'a>> {
+    pub fn deployment(&self, now: Now) -> Option<HealingDependencies<'a>> {
         let core = self.core;
         let runtime_down = core
             .runtime_fault
@@ -135,7 +135,7 @@ impl<'a> CoreViews<'a> {
         deployment::deployment(
             state,
             &core.recovery,
-            &core.shell_reports.control,
+            &core.shell_reports.control_plane,
             faults,
             now,
         )
@@ -146,7 +146,7 @@ impl<'a> CoreViews<'a> {
         Some(ZoneCheck {
             cluster: &self.core.cluster,
             deployment: self.deployment(now)?,
-            control: &self.core.shell_reports.control,
+            control: &self.core.shell_reports.control_plane,
             verdicts: self.core.cluster.kernel.liveness_verdicts(now),
             now,
         })

@@ -159,7 +159,7 @@ proptest! {
             node.origin == InstanceOrigin::Registry && !world.set.contains(number)
         });
         // Standbys that others run are spares, too.
-        let (own, all) = (own.count(), world.observe().kernel.candidates.len());
+        let (own, all) = (own.count(), world.observe().observed_cluster.candidates.len());
         let missing = spares.saturating_sub(all - own);
         prop_assert_eq!(own, missing, "without a seat: {:?}, set {:?}", world.nodes, world.set);
     }
@@ -264,7 +264,7 @@ fn without_a_quorum_replacements_are_spawned_but_no_change_is_signed() {
 fn no_change_is_proposed_unless_a_quorum_of_validators_was_seen_recently() {
     let mut world = World::new(4, 10, true);
     happen(&mut world, &Event::Stop(3)).unwrap();
-    while !matches!(world.observe().kernel.candidates.first(), Some(one) if one.stage == CandidateStage::Ready)
+    while !matches!(world.observe().observed_cluster.candidates.first(), Some(one) if one.stage == CandidateStage::Ready)
     {
         world.pass().unwrap();
         world.elapse();
@@ -277,7 +277,7 @@ fn no_change_is_proposed_unless_a_quorum_of_validators_was_seen_recently() {
     let (desired, mut observed) = (world.desired(), world.observe());
     let planned = decide(&desired, &observed, world.now);
     assert!(proposes(&planned), "{planned:?}");
-    observed.kernel.seats[2].was_recently_heard_from = false;
+    observed.observed_cluster.seats[2].was_recently_heard_from = false;
     let planned = decide(&desired, &observed, world.now);
     assert!(!proposes(&planned), "{planned:?}");
     let present = QuorumShortfall::RecentlyVoting {
@@ -296,20 +296,20 @@ fn an_upgrade_does_not_restart_a_briefly_lagging_validator_that_the_quorum_needs
     for (n, catches_up, restarts) in [(2, false, true), (2, true, false), (4, true, true)] {
         let world = World::new(n, 10, true);
         let mut observed = world.observe();
-        let seat = observed.kernel.seats.last_mut().unwrap();
+        let seat = observed.observed_cluster.seats.last_mut().unwrap();
         seat.is_catching_up = catches_up;
         seat.condition = ValidatorCondition::Waiting {
             why: NodeStateReason::Syncing,
             reevaluate_at: None,
         };
         observed.rollout = Some(Rollout {
-            to_revive: Vec::new(),
-            awaits_blocks: false,
-            relapse: None,
+            nodes_to_revive: Vec::new(),
+            is_revival_unproven: false,
+            failed_revived_node: None,
             phase: UpgradePhase::Upgrading,
-            allow_stop: false,
-            turn: None,
-            others: vec![NodeId::numbered(n)],
+            may_stop_chain: false,
+            current_turn: None,
+            outdated_nodes: vec![NodeId::numbered(n)],
         });
         let plan = decide(&world.desired(), &observed, world.now);
         let step = PlanAction::Upgrade(UpgradeStep::Restart(NodeId::numbered(n)));
@@ -321,11 +321,12 @@ fn an_upgrade_does_not_restart_a_briefly_lagging_validator_that_the_quorum_needs
 fn nothing_is_removed_before_a_recovered_epoch_has_a_block() {
     let world = World::new(4, 10, true);
     let mut observed = world.observe();
-    let place = observed.kernel.instances.first_mut().unwrap();
+    let place = observed.observed_cluster.instances.first_mut().unwrap();
     (place.created_by, place.has_or_gets_seat) = (InstanceOrigin::Registry, false);
     place.removal_reason = Some(RemovalReason::Silent);
     for keeps_volumes in [true, false] {
-        observed.kernel.inhibitors = Vec::from_iter(keeps_volumes.then_some(Inhibitor::FirstBlock));
+        observed.observed_cluster.inhibitors =
+            Vec::from_iter(keeps_volumes.then_some(Inhibitor::FirstBlock));
         let plan = decide(&world.desired(), &observed, world.now);
         let removes = |action: &PlanAction| matches!(action, PlanAction::Remove { .. });
         assert_eq!(plan.actions.iter().any(removes), !keeps_volumes, "{plan:?}");
@@ -357,7 +358,7 @@ fn a_recovery_spawns_and_keeps_replacements_even_while_scaling_down() {
     };
     let mut observed = world.observe();
     assert_eq!(spawns(&observed), 0);
-    observed.kernel.recovery = recovering.clone();
+    observed.observed_cluster.recovery = recovering.clone();
     assert_eq!(spawns(&observed), 1);
 
     let mut world = World::new(4, 10, false);
@@ -368,7 +369,7 @@ fn a_recovery_spawns_and_keeps_replacements_even_while_scaling_down() {
     }
     for (recovering, removed) in [(None, true), (recovering, false)] {
         let mut observed = world.observe();
-        observed.kernel.recovery = recovering;
+        observed.observed_cluster.recovery = recovering;
         let plan = decide(&world.desired(), &observed, world.now);
         let removes = |action: &PlanAction| matches!(action, PlanAction::Remove { .. });
         assert_eq!(plan.actions.iter().any(removes), removed, "{plan:?}");
@@ -416,25 +417,25 @@ fn a_departure_is_refused_below_the_minimum_size_or_without_a_voting_quorum() {
     let world = World::new(4, 10, true);
     let mut observed = world.observe();
     assert_eq!(
-        check_departure(&observed.kernel, &NodeId::numbered(2)),
+        check_departure(&observed.observed_cluster, &NodeId::numbered(2)),
         Ok(())
     );
-    observed.kernel.runtime_starts_nodes = false;
-    observed.kernel.rules.min_validators = 4;
+    observed.observed_cluster.runtime_starts_nodes = false;
+    observed.observed_cluster.rules.min_validators = 4;
     let lack = QuorumShortfall::BelowMinNodes {
         remaining_validators: 3,
         min: 4,
     };
     assert_eq!(
-        check_departure(&observed.kernel, &NodeId::numbered(2)),
+        check_departure(&observed.observed_cluster, &NodeId::numbered(2)),
         Err(lack)
     );
-    observed.kernel.rules.min_validators = 2;
+    observed.observed_cluster.rules.min_validators = 2;
     assert_eq!(
-        check_departure(&observed.kernel, &NodeId::numbered(2)),
+        check_departure(&observed.observed_cluster, &NodeId::numbered(2)),
         Ok(())
     );
-    for seat in &mut observed.kernel.seats[2..] {
+    for seat in &mut observed.observed_cluster.seats[2..] {
         seat.condition = ValidatorCondition::Waiting {
             why: NodeStateReason::HeartbeatOverdue,
             reevaluate_at: None,
@@ -446,20 +447,21 @@ fn a_departure_is_refused_below_the_minimum_size_or_without_a_voting_quorum() {
         quorum: 3,
     };
     assert_eq!(
-        check_departure(&observed.kernel, &NodeId::numbered(2)),
+        check_departure(&observed.observed_cluster, &NodeId::numbered(2)),
         Err(lack)
     );
 }
 
 #[test]
-fn a_recovery_gets_a_node_for_each_vacant_seat_of_a_locked_record() {
+fn a_recovery_spawns_a_node_for_each_missing_member_of_the_validator_set_in_a_locked_block() {
     let mut world = World::new(4, 10, true);
     for lost in [3, 4] {
         happen(&mut world, &Event::Stop(lost)).unwrap();
     }
     world.now += 2 * STOP_GRACE;
     let mut observed = world.observe();
-    let [a, b, c, d] = [0, 1, 2, 3].map(|seat| observed.kernel.seats[seat].member.public_key);
+    let [a, b, c, d] =
+        [0, 1, 2, 3].map(|seat| observed.observed_cluster.seats[seat].member.public_key);
     let new = axolotl_common::PublicKey([77; 32]);
     for (what, locked, expected) in [
         ("no record", vec![], 2),
@@ -467,7 +469,7 @@ fn a_recovery_gets_a_node_for_each_vacant_seat_of_a_locked_record() {
         ("it replaces a survivor", vec![a, new, c, d], 3),
         ("it adds a seat", vec![a, b, c, d, new], 3),
     ] {
-        observed.kernel.recovery = Some(RecoveryProgress {
+        observed.observed_cluster.recovery = Some(RecoveryProgress {
             phase: RecoveryPhase::Surveying,
             summary: Notice::default(),
             members_of_record_in_locked_block: locked,
@@ -485,7 +487,7 @@ fn a_recovery_gets_a_node_for_each_vacant_seat_of_a_locked_record() {
 fn no_candidate_is_surplus_until_every_validator_has_reported_to_a_restarted_registry() {
     let mut world = World::new(4, 10, false);
     world.nodes.insert(5, world.nodes[&1].clone());
-    let mut observed = world.observe().kernel;
+    let mut observed = world.observe().observed_cluster;
     assert_eq!(
         surplus_candidates(&world.desired(), &observed),
         [NodeId::numbered(5)]

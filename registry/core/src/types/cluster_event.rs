@@ -25,8 +25,8 @@ use super::{
     text::join_labels,
 };
 use crate::features::{
-    history::types::DataStep, maintenance::types::MaintenanceEvent, scaling::types::ObserverEvent,
-    upgrades::types::UpgradeEvent,
+    history::types::KeptDataEvent, maintenance::types::MaintenanceEvent,
+    scaling::types::ObserverEvent, upgrades::types::UpgradeEvent,
 };
 
 /// Something that happened in the cluster, or that the registry or an operator decided.
@@ -391,7 +391,7 @@ pub enum ClusterEvent {
     /// Something happened to the data of a removed node. The inner event provides the code.
     #[serde(untagged)]
     #[strum(transparent)]
-    Data(DataStep),
+    Data(KeptDataEvent),
     /// A decision about disk space or lost blocks was made. The inner event provides the code.
     #[serde(untagged)]
     #[strum(transparent)]

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     Now,
-    features::upgrades::types::{Hold, UpgradeStep},
+    features::upgrades::types::{UpgradeStep, UpgradeWaitReason},
 };
 
 /// Why a node is added.
@@ -512,7 +512,7 @@ pub enum PlanWaitReason {
     /// An upgrade waits. The reason provides the code.
     #[serde(untagged)]
     #[strum(transparent)]
-    Upgrade(Hold),
+    Upgrade(UpgradeWaitReason),
     /// The registry does not act at all. The fence provides the code.
     #[serde(untagged)]
     #[strum(transparent)]
@@ -541,7 +541,7 @@ impl PlanWaitReason {
             | Self::Confirmation { .. }
             | Self::Contact { .. }
             | Self::SpareNotReady { .. } => true,
-            Self::Upgrade(hold) => hold.is_passing(),
+            Self::Upgrade(hold) => hold.is_transient(),
             _ => false,
         }
     }

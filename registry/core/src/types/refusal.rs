@@ -248,7 +248,7 @@ pub enum CallRefusal {
         /// Label of the node.
         node: NodeId,
         /// What the data is needed for.
-        why: crate::features::history::types::KeptFor,
+        why: crate::features::history::types::RetentionReason,
     },
     /// Another process with this key and volume is still running.
     #[error(

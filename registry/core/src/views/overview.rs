@@ -8,14 +8,14 @@ use axolotl_common::{
 };
 
 use super::{
-    status::{self, Overview},
+    status::{self, StatusOverview},
     warnings::unexplained_by_maintenance,
 };
 use crate::{
     Now,
     cluster::Cluster,
     features::{
-        health::{conditions, readiness::Deployment, view},
+        health::{conditions, readiness::HealingDependencies, view},
         maintenance::{checks::ZoneCheck, view as maintenance_view},
     },
     kernel::{handlers::healing, recovery::Recovery},
@@ -26,10 +26,10 @@ use crate::{
 pub(crate) struct StatusAssembler<'a> {
     pub(crate) cluster: &'a Cluster,
     pub(crate) recovery: &'a Recovery,
-    pub(crate) control: &'a ControlPlane,
+    pub(crate) control_plane: &'a ControlPlane,
     pub(crate) authority_key: PublicKey,
     /// What healing depends on; `None` before the genesis.
-    pub(crate) deployment: Option<Deployment<'a>>,
+    pub(crate) healing_dependencies: Option<HealingDependencies<'a>>,
     /// What the checks of a maintenance read; `None` unless a zone is reserved.
     pub(crate) zone_check: Option<ZoneCheck<'a>>,
     pub(crate) now: Now,
@@ -45,16 +45,16 @@ impl StatusAssembler<'_> {
         decisions: Vec<Event>,
         recovery_steps: Vec<Event>,
     ) -> StatusResponse {
-        let zones = self.deployment.as_ref().and_then(view::zones);
+        let zones = self.healing_dependencies.as_ref().and_then(view::zones);
         warnings.extend(plan.alerts());
         warnings.extend(self.zone_warnings(zones.as_ref()));
 
-        let overview = Overview {
+        let overview = StatusOverview {
             authority: Some(self.authority()),
-            replicas: self.control.replicas.clone(),
+            replicas: self.control_plane.replicas.clone(),
             warnings,
-            plan: plan.status_notices(),
-            decisions,
+            work_in_progress: plan.status_notices(),
+            recent_decisions: decisions,
             recovery: healing::recovery_status(self.recovery, recovery_steps),
             readiness: self.readiness(plan),
             zones,
@@ -75,18 +75,18 @@ impl StatusAssembler<'_> {
     }
 
     fn readiness(&self, plan: &Plan) -> HealingReadiness {
-        match &self.deployment {
+        match &self.healing_dependencies {
             Some(deployment) => view::readiness(&self.cluster.kernel, deployment, plan, self.now),
             None => HealingReadiness::default(),
         }
     }
 
     fn zone_warnings(&self, zones: Option<&ZonesStatus>) -> Vec<Notice> {
-        let (Some(deployment), Some(status)) = (&self.deployment, zones) else {
+        let (Some(deployment), Some(status)) = (&self.healing_dependencies, zones) else {
             return Vec::new();
         };
         let warnings = view::zone_warnings(deployment, &status.zones);
-        unexplained_by_maintenance(self.cluster, self.control, warnings, self.now)
+        unexplained_by_maintenance(self.cluster, self.control_plane, warnings, self.now)
     }
 
     fn maintenance(&self) -> Option<MaintenanceStatus> {

@@ -10,7 +10,7 @@ use axolotl_common::{
 
 use crate::{
     Now,
-    features::health::warnings::Warning,
+    features::health::warnings::OperatorWarning,
     kernel::{
         membership::{
             chain::TrackedChain,
@@ -47,7 +47,7 @@ pub(super) fn shown(state: &KernelState, now: Now) -> Vec<GovernanceProposalStat
 pub(super) fn warning(
     state: &KernelState,
     proposals: &[GovernanceProposalStatus],
-) -> Option<Warning> {
+) -> Option<OperatorWarning> {
     if !state.membership.chain()?.is_governed() {
         return None;
     }
@@ -55,7 +55,7 @@ pub(super) fn warning(
     let reissued = proposals
         .iter()
         .find(|proposal| proposal.state == GovernanceProposalState::IssuedAgain)?;
-    Some(Warning::ApproveAgain {
+    Some(OperatorWarning::ApproveAgain {
         epoch: reissued.epoch,
         change: reissued.change_description.clone(),
     })

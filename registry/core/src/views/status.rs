@@ -63,16 +63,16 @@ pub(crate) fn upgrade_shown(cluster: &Cluster) -> Option<UpgradeStatus> {
 
 /// What `/status` shows besides the state of the nodes.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Overview {
+pub(crate) struct StatusOverview {
     pub(crate) authority: Option<axolotl_common::Authority>,
     /// The replicas of the registry.
     pub(crate) replicas: Vec<ReplicaStatus>,
     /// Obstacles and warnings.
     pub warnings: Vec<Notice>,
     /// Work in progress.
-    pub plan: Vec<Notice>,
+    pub work_in_progress: Vec<Notice>,
     /// Newest decisions, newest first.
-    pub decisions: Vec<Event>,
+    pub recent_decisions: Vec<Event>,
     /// A lost quorum, and the state of its recovery.
     pub recovery: Option<RecoveryStatus>,
     /// Whether the registry could heal a failure.
@@ -300,7 +300,7 @@ fn is_superseded_validator(state: &KernelState, node: &Node) -> bool {
 }
 
 /// Returns the answer to `GET /status`, without its health conditions.
-pub(crate) fn status(cluster: &Cluster, now: Now, overview: Overview) -> StatusResponse {
+pub(crate) fn status(cluster: &Cluster, now: Now, overview: StatusOverview) -> StatusResponse {
     let kernel = &cluster.kernel;
     let verdicts = kernel.liveness_verdicts(now);
     let observers = load::observers_shown(cluster, &verdicts, now);
@@ -379,9 +379,9 @@ pub(crate) fn status(cluster: &Cluster, now: Now, overview: Overview) -> StatusR
         genesis_waits_for: forming::genesis_wait(kernel).as_ref().map(Notice::from),
         health_conditions: None,
         warnings,
-        planned_work: overview.plan,
-        recent_decisions: overview.decisions,
-        removed_nodes_kept_data: expiry::kept_shown(cluster, now),
+        planned_work: overview.work_in_progress,
+        recent_decisions: overview.recent_decisions,
+        removed_nodes_kept_data: expiry::kept_data_status(cluster, now),
         observers,
         spares,
         healing_readiness: overview.readiness,

@@ -8,11 +8,11 @@ use crate::{
     features::{
         health::{
             damage,
-            warnings::{self, ShellReports, Warning},
+            warnings::{self, OperatorWarning, ShellReports},
         },
         history::{self, disks},
         maintenance::view as maintenance_view,
-        upgrades::setting::Drift,
+        upgrades::setting::ReleaseDrift,
     },
     kernel::recovery::Recovery,
     types::{effect::ClockReadings, reason::RegistryFenceReason, replicas::ControlPlane},
@@ -29,7 +29,7 @@ pub(crate) struct WarningSources<'a> {
     pub(crate) registry_backup_bytes: usize,
     /// Volumes that the runtime failed to expand, with its reasons.
     pub(crate) volume_expansion_faults: &'a [(NodeId, Notice)],
-    pub(crate) at: ClockReadings,
+    pub(crate) clocks: ClockReadings,
 }
 
 impl WarningSources<'_> {
@@ -59,25 +59,30 @@ impl WarningSources<'_> {
         notices(&damage::warnings(
             &self.cluster.kernel,
             self.recovery,
-            self.at,
+            self.clocks,
         ))
     }
 
     /// Returns the warnings about missing spares, and about what the shell has observed.
     fn deployment_warnings(&self) -> Vec<Notice> {
         let state = &self.cluster.kernel;
-        let spare_warning = warnings::spare_warning(state, self.at.now);
+        let spare_warning = warnings::spare_warning(state, self.clocks.now);
         let shell_warnings = self.shell_reports.warnings(state.rules.platform);
 
         let all = spare_warning.into_iter().chain(shell_warnings);
-        unexplained_by_maintenance(self.cluster, &self.shell_reports.control, all, self.at.now)
+        unexplained_by_maintenance(
+            self.cluster,
+            &self.shell_reports.control_plane,
+            all,
+            self.clocks.now,
+        )
     }
 
     fn disk_warnings(&self) -> Vec<Notice> {
         let state = &self.cluster.kernel;
         disks::disk_warnings(
             state,
-            self.at.now,
+            self.clocks.now,
             self.registry_backup_bytes,
             self.volume_expansion_faults,
         )
@@ -88,17 +93,17 @@ impl WarningSources<'_> {
     }
 
     fn release_warning(&self) -> Option<Notice> {
-        let drift = Drift::of(self.cluster)?;
-        Some(Notice::from(&Warning::ReleaseDiffers(drift)))
+        let drift = ReleaseDrift::of(self.cluster)?;
+        Some(Notice::from(&OperatorWarning::ReleaseDiffers(drift)))
     }
 
     fn history_warnings(&self) -> Vec<Notice> {
-        notices(&history::warnings::warnings(self.cluster, self.at.now))
+        notices(&history::warnings::warnings(self.cluster, self.clocks.now))
     }
 
     fn backup_warnings(&self) -> Vec<Notice> {
         let rules = self.cluster.kernel.rules.backups;
-        notices(&self.cluster.backups.warnings(rules, self.at.wall_ms))
+        notices(&self.cluster.backups.warnings(rules, self.clocks.wall_ms))
     }
 
     fn archive_lag_warning(&self) -> Option<Notice> {
@@ -108,7 +113,7 @@ impl WarningSources<'_> {
         }
 
         let max_lag = state.rules.backups.max_lag;
-        let warning = self.cluster.archive_lag.warning(max_lag, self.at.now)?;
+        let warning = self.cluster.archive_lag.warning(max_lag, self.clocks.now)?;
         Some(Notice::from(&warning))
     }
 }
@@ -117,7 +122,7 @@ impl WarningSources<'_> {
 pub(super) fn unexplained_by_maintenance(
     cluster: &Cluster,
     control: &ControlPlane,
-    warnings: impl IntoIterator<Item = Warning>,
+    warnings: impl IntoIterator<Item = OperatorWarning>,
     now: Now,
 ) -> Vec<Notice> {
     warnings

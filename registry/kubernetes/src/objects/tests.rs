@@ -36,35 +36,35 @@ spec:
 
 fn options() -> KubernetesOptions {
     KubernetesOptions {
-        api: None,
+        unauthenticated_api_url: None,
         namespace: None,
-        image: "registry.example/axolotl-node:1.0".to_owned(),
+        node_image: "registry.example/axolotl-node:1.0".to_owned(),
         storage_class: Some("fast".to_owned()),
-        storage_size: "10Gi".to_owned(),
-        storage_limit: None,
-        access_mode: "ReadWriteOnce".to_owned(),
-        memory: "512Mi".to_owned(),
-        cpus: None,
-        ipv6: false,
-        assigned_user_ids: false,
-        prefix: "axolotl-".to_owned(),
+        volume_size: "10Gi".to_owned(),
+        volume_expansion_limit_bytes: None,
+        volume_access_mode: "ReadWriteOnce".to_owned(),
+        pod_memory: "512Mi".to_owned(),
+        cpu_limit: None,
+        may_use_ipv6: false,
+        has_cluster_assigned_user_ids: false,
+        name_prefix: "axolotl-".to_owned(),
         store_id: "5e1f".to_owned(),
         registry_url: "https://registry:9443".to_owned(),
-        tokens: TokenDerivationKey::derive(&KeyPair::from_seed(&[9; 32])),
-        environment: vec![("LOG_FORMAT".to_owned(), "json".to_owned())],
-        secret_variables: BTreeSet::new(),
-        files: vec![NodeFile {
-            is_reloaded: false,
-            setting: "RPC_TOKEN_FILE".to_owned(),
-            path: "token".into(),
+        token_derivation_key: TokenDerivationKey::derive(&KeyPair::from_seed(&[9; 32])),
+        extra_node_environment: vec![("LOG_FORMAT".to_owned(), "json".to_owned())],
+        secret_variable_names: BTreeSet::new(),
+        node_files: vec![NodeFile {
+            is_hot_reloaded: false,
+            variable_name: "RPC_TOKEN_FILE".to_owned(),
+            source_path: "token".into(),
         }],
-        template: PodTemplate::default(),
+        pod_template: PodTemplate::default(),
     }
 }
 
 fn with_template() -> KubernetesOptions {
     KubernetesOptions {
-        template: PodTemplate::parse(TEMPLATE).unwrap(),
+        pod_template: PodTemplate::parse(TEMPLATE).unwrap(),
         ..options()
     }
 }
@@ -85,11 +85,11 @@ fn spec() -> SpawnSpec {
 }
 
 #[test]
-fn objects_are_those_that_are_checked_in() {
+fn generated_kubernetes_objects_match_the_checked_in_json_files() {
     let (options, spec) = (options(), spec());
     let contents =
         FileContents::from([("rpc_token_file".to_owned(), ByteString(vec![0, 255, 10]))]);
-    let text = EventDetails {
+    let text = RegistryEventDetails {
         id: 4_294_967_299,
         code: "epoch_in_force",
         message: "epoch 2 is in force",
@@ -103,10 +103,10 @@ fn objects_are_those_that_are_checked_in() {
         id: StartId([1; 16]),
     };
     let lease = acquire_or_renew(&vacant(&options.lease_name()), start, Duration::ZERO, 1_500);
-    let reader = ReaderSpec {
+    let reader = BlockReaderSpec {
         node: node.clone(),
-        token: Token::from_shared_secret("the-token-of-a-reader-0123456789").unwrap(),
-        release: None,
+        block_offer_token: Token::from_shared_secret("the-token-of-a-reader-0123456789").unwrap(),
+        program_or_image: None,
     };
     let objects = [
         ("owner", options.owner()),
@@ -129,7 +129,7 @@ fn objects_are_those_that_are_checked_in() {
         ("eviction", eviction("v1", "axolotl-node3-g2", uid)),
     ];
     let reader_pod = options.reader_pod(&reader, uid).to_string();
-    assert!(!reader_pod.contains(reader.token.reveal().as_str()));
+    assert!(!reader_pod.contains(reader.block_offer_token.reveal().as_str()));
 
     let directory = Path::new("src/objects");
     for (name, object) in objects {
@@ -143,7 +143,7 @@ fn objects_are_those_that_are_checked_in() {
 }
 
 #[test]
-fn a_template_adds_to_both_kinds_of_pod_and_removes_nothing() {
+fn a_pod_template_adds_fields_to_node_pods_and_key_pods_and_removes_none() {
     let spec = SpawnSpec {
         program_path_or_image: Some("next".to_owned()),
         ..spec()
@@ -180,7 +180,7 @@ fn a_template_adds_to_both_kinds_of_pod_and_removes_nothing() {
 }
 
 #[test]
-fn every_term_of_a_template_avoids_a_silent_machine() {
+fn every_node_affinity_term_of_a_pod_template_excludes_an_unresponsive_machine() {
     let pod = with_template().pod(&spec(), "0b1e", "d16e");
     let pod = avoiding_machines(pod, &["machine3"].into());
     let not_on =
@@ -202,9 +202,9 @@ fn every_term_of_a_template_avoids_a_silent_machine() {
 fn a_setting_with_credentials_is_only_in_the_secret() {
     let (name, url) = ("HISTORY_URL", "https://old.example/the-key");
     let options = KubernetesOptions {
-        environment: vec![(name.to_owned(), url.to_owned())],
-        secret_variables: [name.to_owned()].into(),
-        files: Vec::new(),
+        extra_node_environment: vec![(name.to_owned(), url.to_owned())],
+        secret_variable_names: [name.to_owned()].into(),
+        node_files: Vec::new(),
         ..options()
     };
 
@@ -217,9 +217,9 @@ fn a_setting_with_credentials_is_only_in_the_secret() {
 }
 
 #[test]
-fn the_kubelet_expands_nothing_in_a_setting() {
+fn dollar_signs_in_a_setting_are_escaped_so_that_the_kubelet_does_not_expand_them() {
     let options = KubernetesOptions {
-        environment: vec![("RUST_LOG".to_owned(), "$(POD_IP) $$ $".to_owned())],
+        extra_node_environment: vec![("RUST_LOG".to_owned(), "$(POD_IP) $$ $".to_owned())],
         ..options()
     };
     let pod = options.pod(&spec(), "0b1e", "d16e");
@@ -236,7 +236,7 @@ fn the_kubelet_expands_nothing_in_a_setting() {
 #[test]
 fn with_ipv6_a_node_listens_on_the_address_that_it_advertises() {
     let ipv6 = KubernetesOptions {
-        ipv6: true,
+        may_use_ipv6: true,
         ..options()
     };
     let pod = ipv6.pod(&spec(), "0b1e", "d16e");
@@ -251,9 +251,9 @@ fn with_ipv6_a_node_listens_on_the_address_that_it_advertises() {
 }
 
 #[test]
-fn no_pod_names_the_ids_that_the_cluster_assigns() {
+fn pods_set_no_user_or_group_id_when_the_cluster_assigns_them() {
     let assigned = KubernetesOptions {
-        assigned_user_ids: true,
+        has_cluster_assigned_user_ids: true,
         ..options()
     };
     let expected = json!({
@@ -287,7 +287,10 @@ fn only_pods_whose_role_changed_are_labelled() {
     let validators = BTreeSet::from([nodes[0].clone(), nodes[1].clone()]);
     let others = BTreeSet::from([nodes[2].clone(), nodes[3].clone()]);
     // The fifth is in neither set: a validator that is silent for a moment keeps its role.
-    let expected = [("node2", Role::Validator), ("node3", Role::Follower)];
+    let expected = [
+        ("node2", PodRoleLabel::Validator),
+        ("node3", PodRoleLabel::Follower),
+    ];
     let expected = expected.map(|(pod, role)| (pod.to_owned(), role));
     assert_eq!(role_changes(pods, &validators, &others), expected);
 }

@@ -50,8 +50,8 @@ fn crash(status: i32) -> InstanceExit {
     InstanceExit::Crash(CrashCause::ExitCode { status })
 }
 
-fn restarts(exit: InstanceExit, is_futile: bool) -> Process {
-    Process::Restarting { exit, is_futile }
+fn restarts(exit: InstanceExit, is_futile: bool) -> PodProcessState {
+    PodProcessState::Restarting { exit, is_futile }
 }
 
 #[test]
@@ -59,30 +59,34 @@ fn a_process_has_ended_when_the_kubelet_says_so() {
     let none = json!({});
     let waiting = |reason: &str| json!({ "waiting": { "reason": reason } });
     let killed = InstanceExit::Crash(CrashCause::Signal { signal: 9 });
-    let never = Process::Ended(InstanceExit::Crash(CrashCause::NeverStarted));
+    let never = PodProcessState::Ended(InstanceExit::Crash(CrashCause::NeverStarted));
     let last_words = json!({ "terminated": { "exitCode": 0, "message": "other_process: in use" } });
     let table = [
-        ("no status yet", json!({}), Process::Awaited),
-        ("pending", json!({ "phase": "Pending" }), Process::Awaited),
+        ("no status yet", json!({}), PodProcessState::Awaited),
+        (
+            "pending",
+            json!({ "phase": "Pending" }),
+            PodProcessState::Awaited,
+        ),
         (
             "an image is fetched",
             status("Pending", 0, &waiting("ContainerCreating"), &none),
-            Process::Awaited,
+            PodProcessState::Awaited,
         ),
         (
             "runs",
             status("Running", 0, &running(), &none),
-            Process::Running,
+            PodProcessState::Running,
         ),
         (
             "a controller says that it failed, the kubelet does not",
             status("Failed", 0, &running(), &none),
-            Process::Unknown,
+            PodProcessState::Unknown,
         ),
         (
             "a final phase, and no status of a container",
             json!({ "phase": "Failed" }),
-            Process::Unknown,
+            PodProcessState::Unknown,
         ),
         (
             "crashed a moment ago",
@@ -107,22 +111,22 @@ fn a_process_has_ended_when_the_kubelet_says_so() {
         (
             "ended on purpose",
             status("Succeeded", 0, &last_words, &none),
-            Process::Ended(InstanceExit::Clean),
+            PodProcessState::Ended(InstanceExit::Clean),
         ),
         (
             "SIGTERM from a kubelet that shuts down",
             status("Succeeded", 0, &terminated(0, "Completed"), &none),
-            Process::Ended(InstanceExit::Crash(CrashCause::Evicted)),
+            PodProcessState::Ended(InstanceExit::Crash(CrashCause::Evicted)),
         ),
         (
             "a controller gave up its machine",
             json!({ "phase": "Failed", "reason": "NodeLost" }),
-            Process::Unknown,
+            PodProcessState::Unknown,
         ),
         (
             "out of memory, for good",
             status("Failed", 0, &terminated(137, "OOMKilled"), &none),
-            Process::Ended(InstanceExit::Crash(CrashCause::OutOfMemory)),
+            PodProcessState::Ended(InstanceExit::Crash(CrashCause::OutOfMemory)),
         ),
         (
             "its machine was started again",
@@ -132,27 +136,31 @@ fn a_process_has_ended_when_the_kubelet_says_so() {
                 &terminated(137, "ContainerStatusUnknown"),
                 &none,
             ),
-            Process::Ended(InstanceExit::Crash(CrashCause::ExitStatusUnknown)),
+            PodProcessState::Ended(InstanceExit::Crash(CrashCause::ExitStatusUnknown)),
         ),
     ];
     for (what, status, expected) in table {
-        assert_eq!(process(&pod(&status)), expected, "{what}");
+        assert_eq!(process_state(&pod(&status)), expected, "{what}");
     }
     let homeless = made(&json!({}), &json!({}), &json!({ "phase": "Failed" }));
-    assert_eq!(process(&homeless), never, "no machine had room for it");
+    assert_eq!(
+        process_state(&homeless),
+        never,
+        "no machine had room for it"
+    );
 }
 
 #[test]
 fn a_deleted_pod_runs_until_its_container_has_terminated() {
     let deleted = json!({ "deletionTimestamp": "2026-12-01T10:00:00Z" });
-    let of = |status: &Value| process(&made(&deleted, &json!({ "nodeName": "m" }), status));
+    let of = |status: &Value| process_state(&made(&deleted, &json!({ "nodeName": "m" }), status));
     let none = json!({});
     assert_eq!(
         of(&status("Running", 0, &running(), &none)),
-        Process::Running,
+        PodProcessState::Running,
         "on a machine that is gone it stays like this"
     );
-    let evicted = Process::Ended(InstanceExit::Crash(CrashCause::Evicted));
+    let evicted = PodProcessState::Ended(InstanceExit::Crash(CrashCause::Evicted));
     // Whatever the exit code is: the node is wanted elsewhere.
     for code in [0, 1, 137] {
         let state = terminated(code, "Error");
@@ -162,7 +170,7 @@ fn a_deleted_pod_runs_until_its_container_has_terminated() {
 }
 
 #[test]
-fn each_end_is_reported_once() {
+fn each_exit_of_a_pods_container_is_reported_once() {
     let none = json!({});
     let runs = |count| {
         pod(&status(
@@ -201,7 +209,7 @@ fn each_end_is_reported_once() {
 }
 
 #[test]
-fn a_node_is_listed_by_its_newest_pod_or_else_by_its_claim() {
+fn a_node_is_listed_by_its_newest_pod_or_else_by_its_volume_claim() {
     let with = |generation: u64, metadata: &Value, status: &Value| {
         let mut metadata = metadata.clone();
         metadata["name"] = json!(format!("node3-g{generation}"));
@@ -264,17 +272,20 @@ fn a_pod_is_created_only_when_no_process_may_use_the_volume() {
         &status("Running", 0, &running(), &none),
     );
     let one = std::slice::from_ref::<Pod>;
-    assert_eq!(plan_start(one(&runs), 3, None), StartPlan::Keep(&runs));
-    assert_eq!(plan_start(one(&lost), 3, None), StartPlan::Blocked(&lost));
+    assert_eq!(plan_start(one(&runs), 3, None), PodStartPlan::Keep(&runs));
+    assert_eq!(
+        plan_start(one(&lost), 3, None),
+        PodStartPlan::Blocked(&lost)
+    );
     assert_eq!(
         plan_start(one(&loops), 3, None),
-        StartPlan::StopFirst(vec![&loops])
+        PodStartPlan::StopFirst(vec![&loops])
     );
     assert_eq!(
         plan_start(one(&leaving), 3, None),
-        StartPlan::StopFirst(vec![&leaving])
+        PodStartPlan::StopFirst(vec![&leaving])
     );
-    let make = |generation, ended_pods| StartPlan::Create {
+    let make = |generation, ended_pods| PodStartPlan::Create {
         generation,
         ended_pods,
     };
@@ -288,22 +299,22 @@ fn a_pod_is_created_only_when_no_process_may_use_the_volume() {
     let newer = plan_start(one(&runs), 3, Some("axolotl-node:2"));
     assert_eq!(
         newer,
-        StartPlan::StopFirst(vec![&runs]),
+        PodStartPlan::StopFirst(vec![&runs]),
         "another release runs"
     );
 }
 
 #[test]
-fn a_late_start_keeps_the_release_of_a_later_generation() {
+fn a_delayed_start_request_keeps_the_release_of_a_pod_from_a_later_start() {
     let upgraded = json!({ "annotations": { RELEASE: "new" } });
     let runs = status("Running", 0, &running(), &json!({}));
     let pods = [made(&upgraded, &json!({}), &runs)];
     let late = release_to_start(&pods, 1, None);
-    assert_eq!(plan_start(&pods, 1, late), StartPlan::Keep(&pods[0]));
+    assert_eq!(plan_start(&pods, 1, late), PodStartPlan::Keep(&pods[0]));
     let rollback = release_to_start(&pods, 3, None);
     assert_eq!(
         plan_start(&pods, 3, rollback),
-        StartPlan::StopFirst(vec![&pods[0]])
+        PodStartPlan::StopFirst(vec![&pods[0]])
     );
     assert_eq!(release_to_start(&[], 1, Some("old")), Some("old"));
 }
@@ -317,16 +328,16 @@ fn a_sidecar_neither_hides_nor_fakes_an_exit() {
         other["name"] = json!("istio-proxy");
         other["state"] = sidecar.clone();
         status["containerStatuses"] = json!([other, own]);
-        process(&pod(&status))
+        process_state(&pod(&status))
     };
     let failed = terminated(1, "Error");
     assert_eq!(beside(&running(), &failed), restarts(crash(1), false));
-    assert_eq!(beside(&failed, &running()), Process::Running);
+    assert_eq!(beside(&failed, &running()), PodProcessState::Running);
 }
 
 #[test]
 fn a_rejected_pod_and_a_full_volume_are_failed_starts() {
-    let fault = |pod: &Pod| match process(pod).ended() {
+    let fault = |pod: &Pod| match process_state(pod).ended() {
         Some(InstanceExit::Crash(CrashCause::StartFailed { fault })) => fault,
         other => panic!("{other:?}"),
     };
@@ -338,7 +349,7 @@ fn a_rejected_pod_and_a_full_volume_are_failed_starts() {
         );
         assert!(matches!(
             plan_start(&[rejected], 3, None),
-            StartPlan::Create { .. }
+            PodStartPlan::Create { .. }
         ));
     }
     let full = pod(&status("Running", 0, &terminated(28, "Error"), &json!({})));

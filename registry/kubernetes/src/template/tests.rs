@@ -39,7 +39,7 @@ fn empty_sections_add_nothing() {
 }
 
 #[test]
-fn an_unsupported_field_is_named_with_the_supported_ones() {
+fn the_error_for_an_unsupported_field_names_it_and_lists_the_supported_fields() {
     let table = [
         ("nodeSelector: {pool: chain}", "nodeSelector"),
         ("metadata: {name: mine}", "metadata.name"),
@@ -107,7 +107,7 @@ fn a_value_of_the_wrong_type_is_refused() {
 }
 
 #[test]
-fn the_keys_of_the_registry_are_refused() {
+fn a_template_may_not_set_labels_or_annotations_that_the_registry_reserves() {
     for (name, key) in [("labels", "role"), ("annotations", "release")] {
         let error = refused(&format!("metadata:\n  {name}:\n    {key}: mine\n"));
         let expected = format!("metadata.{name}.{key}");

@@ -15,7 +15,7 @@ fn claim(request: &str, capacity: Option<&str>, condition: &str) -> PersistentVo
 }
 
 #[test]
-fn a_claim_grows_by_half_and_one_step_at_a_time() {
+fn a_volume_claim_grows_by_half_up_to_its_limit_and_one_expansion_at_a_time() {
     const LIMIT: u64 = 20 * GIB;
     let at_limit = Err("kubernetes_volume_at_limit");
     let (failed, stalled) = (
@@ -71,7 +71,7 @@ fn a_full_claim_grows_unless_it_has_just_been_expanded() {
 }
 
 #[test]
-fn sizes_are_written_as_they_are_read() {
+fn storage_quantities_round_trip_and_malformed_ones_are_rejected() {
     for text in ["2Ti", "15Gi", "1536Mi", "500G", "100"] {
         assert_eq!(parse_quantity(text).map(quantity).as_deref(), Some(text));
     }

@@ -154,7 +154,7 @@ fn renumbered<'a>(trail: impl Iterator<Item = &'a Event>, new: &StoreContents) -
 /// Returns `kept` with the entries that only the audit trails of `others` have. A site's own store
 /// may be older than its backup, or belong to another timeline, but the actions of operators that
 /// either one records did happen.
-pub fn with_trails_of(kept: &StoreContents, others: &[StoreContents]) -> StoreContents {
+pub fn merge_audit_trails(kept: &StoreContents, others: &[StoreContents]) -> StoreContents {
     // An earlier restore has renumbered its entries, so the ID does not identify an entry.
     let identity = |event: &Event| {
         let path = event.data.as_ref().map(|data| data["path"].to_string());

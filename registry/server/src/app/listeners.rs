@@ -6,7 +6,7 @@ use anyhow::Context;
 use axolotl_registry::{ca::CertificateAuthority, http};
 use axolotl_service::{
     http_server,
-    tls::{Expiry, ServerTls},
+    tls::{CertificateExpiry, ServerTls},
 };
 use axum::Router;
 use tokio::{net::TcpListener, task::JoinSet};
@@ -18,21 +18,21 @@ use crate::config::Config;
 pub(crate) struct Listeners {
     plain: TcpListener,
     tls: Option<(TcpListener, ServerTls)>,
-    addresses: (SocketAddr, Option<SocketAddr>),
+    plain_and_tls_addresses: (SocketAddr, Option<SocketAddr>),
 }
 
 impl Listeners {
     pub(crate) fn bind(config: &Config, ca: &CertificateAuthority) -> anyhow::Result<Self> {
-        let plain =
-            http_server::bind(config.listen).map_err(|error| bind_error(config.listen, &error))?;
+        let plain = http_server::bind(config.listen_address)
+            .map_err(|error| bind_error(config.listen_address, &error))?;
         let tls = config
-            .tls
+            .tls_listen_address
             .map(|address| listen_with_tls(address, ca, config))
             .transpose()?;
 
         let tls_address = tls.as_ref().map(|(listener, _)| listener.local_addr());
         Ok(Self {
-            addresses: (plain.local_addr()?, tls_address.transpose()?),
+            plain_and_tls_addresses: (plain.local_addr()?, tls_address.transpose()?),
             plain,
             tls,
         })
@@ -40,11 +40,11 @@ impl Listeners {
 
     /// Returns the address for plain HTTP, and that for TLS.
     pub(crate) fn addresses(&self) -> (SocketAddr, Option<SocketAddr>) {
-        self.addresses
+        self.plain_and_tls_addresses
     }
 
     /// Returns the expiry of the TLS certificate, if TLS is on.
-    pub(crate) fn expiry(&self) -> Option<&Expiry> {
+    pub(crate) fn expiry(&self) -> Option<&CertificateExpiry> {
         self.tls.as_ref().map(|(_, tls)| tls.expiry())
     }
 
@@ -71,7 +71,7 @@ fn listen_with_tls(
         .map_err(|error| bind_error(address, &error))
         .context("TLS_PORT")?;
 
-    let names = config.hosts.names();
+    let names = config.own_hosts.names();
     let certificate = ca.issue(names).context("a certificate for TLS_PORT")?;
     let tls = ServerTls::new(move || Ok(certificate.clone()))?;
     ca.publish(&config.data_dir.join("ca.pem"))?;

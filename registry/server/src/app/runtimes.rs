@@ -7,13 +7,13 @@ use axolotl_registry::{
     runtime::{NoRuntime, ProcessLimits, ProcessOptions, ProcessRuntime, Runtime, RuntimeChange},
     service::Registry,
 };
-use axolotl_registry_docker::{DockerEngines, DockerOptions, DockerRuntime};
+use axolotl_registry_docker::{DockerOptions, DockerRuntime, MultiEngineDockerRuntime};
 use axolotl_registry_kubernetes::{KubernetesOptions, KubernetesRuntime};
 
 use tokio::{sync::mpsc, task::JoinSet};
 
 use crate::{
-    cluster_backup::IdentityFiles,
+    cluster_backup::AuthorityIdentityFiles,
     cluster_duties,
     config::{Config, NodeSettings, RuntimeKind},
 };
@@ -47,7 +47,11 @@ pub(super) async fn make(
                 Arc::new(DockerRuntime::new(options, changes))
             } else {
                 let known_instances = registry.instances().await?;
-                Arc::new(DockerEngines::new(engines, &known_instances, &changes))
+                Arc::new(MultiEngineDockerRuntime::new(
+                    engines,
+                    &known_instances,
+                    &changes,
+                ))
             }
         }
         RuntimeKind::Kubernetes => {
@@ -55,20 +59,20 @@ pub(super) async fn make(
             let NodeSettings {
                 environment,
                 files,
-                secret_variables,
-            } = config.nodes.clone();
+                secret_variable_names: secret_variables,
+            } = config.node_settings.clone();
             let options = KubernetesOptions {
-                secret_variables,
-                cpus: config.limits.node_cpus,
-                ipv6: config.listen.is_ipv6(),
-                files,
+                secret_variable_names: secret_variables,
+                cpu_limit: config.node_limits.node_cpus,
+                may_use_ipv6: config.listen_address.is_ipv6(),
+                node_files: files,
                 ..config
                     .kubernetes
                     .options(store_id, url, tokens, environment)
             };
             let runtime = Arc::new(KubernetesRuntime::new(options, changes)?);
 
-            let identity_files = IdentityFiles::of(config);
+            let identity_files = AuthorityIdentityFiles::of(config);
             tasks.spawn(cluster_duties::perform(
                 Arc::clone(&runtime),
                 registry.clone(),
@@ -87,7 +91,7 @@ fn process_options(
     address: SocketAddr,
     tokens: TokenDerivationKey,
 ) -> ProcessOptions {
-    let host = config.listen.ip();
+    let host = config.listen_address.ip();
     let host = if host.is_unspecified() {
         [127, 0, 0, 1].into()
     } else {
@@ -95,23 +99,30 @@ fn process_options(
     };
     let NodeSettings {
         environment, files, ..
-    } = config.nodes.clone();
+    } = config.node_settings.clone();
     let own_url = format!("http://{}", SocketAddr::new(host, address.port()));
 
     ProcessOptions {
-        binary: config.process.binary.clone(),
-        nodes_dir: config.process.nodes_dir.clone(),
+        node_binary: config.process_runtime.node_binary.clone(),
+        nodes_dir: config.process_runtime.nodes_dir.clone(),
         store_id,
-        host,
-        ports: config.process.ports,
-        registry_url: config.docker.node_registry_url.clone().unwrap_or(own_url),
-        tokens,
+        listen_ip: host,
+        port_bases: config.process_runtime.first_node_ports,
+        registry_url: config
+            .docker
+            .registry_urls_for_nodes
+            .clone()
+            .unwrap_or(own_url),
+        token_key: tokens,
         limits: ProcessLimits {
             // Without privileges, a process can only be limited to a whole number of cores.
-            cores: config.limits.node_cpus.map(|cpus| cpus.ceil() as usize),
-            memory: config.limits.process_node_memory,
+            cpu_cores: config
+                .node_limits
+                .node_cpus
+                .map(|cpus| cpus.ceil() as usize),
+            memory_bytes: config.node_limits.process_node_memory,
         },
-        environment,
+        extra_environment: environment,
         files,
     }
 }
@@ -120,24 +131,24 @@ fn docker_options(config: &Config, store_id: String, tokens: TokenDerivationKey)
     let docker = config.docker.clone();
     let NodeSettings {
         environment, files, ..
-    } = config.nodes.clone();
+    } = config.node_settings.clone();
     DockerOptions {
-        host: docker.host,
-        certificates: docker.certificates,
+        engine_address: docker.engine_address,
+        tls_certificate_dir: docker.tls_certificate_dir,
         machine: None,
         network: docker.network,
-        image: docker.image,
-        image_file: config.data_dir.join("node_image"),
-        tokens,
+        node_image: docker.node_image,
+        image_id_file: config.data_dir.join("node_image"),
+        token_derivation_key: tokens,
         name_prefix: docker.name_prefix,
         store_id,
         registry_url: config.docker.registry_url(),
-        p2p_port: docker.p2p_port,
-        rpc_port: docker.rpc_port,
-        memory: docker.memory,
-        cpus: config.limits.node_cpus,
-        environment,
-        files,
+        first_p2p_port: docker.first_p2p_port,
+        first_rpc_port: docker.first_rpc_port,
+        memory_limit_bytes: docker.memory_limit_bytes,
+        cpu_limit: config.node_limits.node_cpus,
+        extra_node_environment: environment,
+        node_files: files,
     }
 }
 
@@ -148,9 +159,9 @@ fn options_per_engine(config: &Config, options: &DockerOptions) -> Vec<DockerOpt
         .engines
         .iter()
         .map(|engine| DockerOptions {
-            host: engine.host.clone(),
+            engine_address: engine.engine_address.clone(),
             // Each engine has the image under an id of its own.
-            image_file: config.data_dir.join(format!(
+            image_id_file: config.data_dir.join(format!(
                 "node_image_{}",
                 engine.machine.name.replace('.', "-")
             )),

@@ -2,11 +2,11 @@
 
 use std::path::PathBuf;
 
-use axolotl_registry::alerts::{AlertSettings, book::Severity, message::Format};
-use axolotl_service::{http_client::Trust, user_file::value::comma_separated};
+use axolotl_registry::alerts::{AlertSettings, book::Severity, message::AlertFormat};
+use axolotl_service::{http_client::TlsTrust, user_file::value::comma_separated};
 use axolotl_settings::{
-    Faults,
-    marks::{Input, NonEmpty, Secret, Security},
+    ConfigurationFaults,
+    marks::{InputFileMark, NonEmptyMark, SecretMark, SecurityMark},
     value,
 };
 use clap::Args;
@@ -23,23 +23,23 @@ const SEVERITIES: [(&str, Severity); 3] = [
 pub struct AlertArgs {
     /// Webhook that receives alerts: `https://host/path` or `http://host:port/path`. If unset, none are sent.
     #[arg(long, env = "ALERT_WEBHOOK_URL", value_name = "URL")]
-    #[arg(value_parser = value::expecting("http://host:port/path or https://host/path", parse_http_url), add = Secret)]
+    #[arg(value_parser = value::expecting("http://host:port/path or https://host/path", parse_http_url), add = SecretMark)]
     pub alert_webhook_url: Option<Url>,
     /// File with a secret of 16 characters or more: alerts are signed with it (HMAC-SHA256, header `axolotl-signature`).
     #[arg(long, env = "ALERT_WEBHOOK_SECRET_FILE", value_name = "FILE")]
-    #[arg(add = Input::File, add = Security, add = NonEmpty)]
+    #[arg(add = InputFileMark::File, add = SecurityMark, add = NonEmptyMark)]
     pub alert_webhook_secret_file: Option<PathBuf>,
     /// Format of the alerts: json, or slack for Slack-compatible webhooks.
     #[arg(long, env = "ALERT_WEBHOOK_FORMAT", default_value = "json")]
-    #[arg(value_parser = value::choice(&[("json", Format::Json), ("slack", Format::Slack)]))]
-    pub alert_webhook_format: Format,
+    #[arg(value_parser = value::choice(&[("json", AlertFormat::Json), ("slack", AlertFormat::Slack)]))]
+    pub alert_webhook_format: AlertFormat,
     /// Minimum severity that is sent: info, warning or critical.
     #[arg(long, env = "ALERT_WEBHOOK_SEVERITY", default_value = "warning")]
     #[arg(value_parser = value::choice(&SEVERITIES))]
     pub alert_webhook_severity: Severity,
     /// File with the CAs (PEM) of the receiver or an intercepting proxy [default: the system's, or else Mozilla's].
     #[arg(long, env = "ALERT_WEBHOOK_CA_FILE", value_name = "FILE")]
-    #[arg(add = Input::File, add = NonEmpty)]
+    #[arg(add = InputFileMark::File, add = NonEmptyMark)]
     pub alert_webhook_ca_file: Option<PathBuf>,
     /// Proxy for alerts to an https receiver and for BACKUP_URL, such as http://proxy:3128. No other traffic uses it.
     #[arg(long, env = "HTTPS_PROXY", value_name = "URL")]
@@ -54,15 +54,15 @@ impl AlertArgs {
     ///
     /// # Errors
     /// Lists every fault.
-    pub fn read_required(&self) -> Result<AlertSettings, Faults> {
+    pub fn read_required(&self) -> Result<AlertSettings, ConfigurationFaults> {
         if self.alert_webhook_url.is_none() {
-            return Err(Faults::one("ALERT_WEBHOOK_URL is not set"));
+            return Err(ConfigurationFaults::one("ALERT_WEBHOOK_URL is not set"));
         }
-        Faults::collect(|faults| self.read(faults))
+        ConfigurationFaults::collect(|faults| self.read(faults))
     }
 
     /// Reads the proxy. A fault does not repeat its address, which may hold a password.
-    fn proxy(&self, faults: &mut Faults) -> Option<Proxy> {
+    fn proxy(&self, faults: &mut ConfigurationFaults) -> Option<Proxy> {
         let proxy = Proxy::https(self.https_proxy.as_deref()?);
         let proxy = proxy.map_err(|_| faults.add("HTTPS_PROXY: expected http://host:port"));
         let exceptions = comma_separated(self.no_proxy.as_deref().unwrap_or_default());
@@ -70,23 +70,25 @@ impl AlertArgs {
     }
 
     /// Reads and checks the settings. Returns `None` if alerts are off or a setting is invalid.
-    pub(super) fn read(&self, faults: &mut Faults) -> Option<AlertSettings> {
+    pub(super) fn read(&self, faults: &mut ConfigurationFaults) -> Option<AlertSettings> {
         let secret = faults.content(
             "ALERT_WEBHOOK_SECRET_FILE",
             self.alert_webhook_secret_file.as_deref(),
         );
         let url = self.alert_webhook_url.clone()?;
         let ca = self.alert_webhook_ca_file.as_deref();
-        let trust = ca.map_or(Ok(Trust::System), |file| Trust::from_file(file, |_| None));
+        let trust = ca.map_or(Ok(TlsTrust::System), |file| {
+            TlsTrust::from_file(file, |_| None)
+        });
 
         Some(AlertSettings {
             timer_divisor: 1,
-            url,
-            secret,
+            webhook_url: url,
+            signing_secret: secret,
             proxy: self.proxy(faults),
-            trust: faults.check("ALERT_WEBHOOK_CA_FILE", trust)?,
+            trusted_cas: faults.check("ALERT_WEBHOOK_CA_FILE", trust)?,
             format: self.alert_webhook_format,
-            least: self.alert_webhook_severity,
+            min_severity: self.alert_webhook_severity,
         })
     }
 }

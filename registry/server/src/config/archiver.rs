@@ -10,8 +10,8 @@ use anyhow::ensure;
 use axolotl_registry_core::features::backups::types::BackupRules;
 use axolotl_service::{backup_url::BackupUrl, user_file};
 use axolotl_settings::{
-    Faults, Role, Sources,
-    marks::{Input, NonEmpty, Security},
+    ConfigurationFaults, Role, SettingSources,
+    marks::{InputFileMark, NonEmptyMark, SecurityMark},
     path::is_pipe,
     value,
 };
@@ -64,11 +64,11 @@ const INHERITED_VARIABLES: &[&str] = &[
 #[derive(Debug, Args)]
 pub struct ArchiverArgs {
     /// Back up continuously to this directory, or to `s3://bucket/prefix[?endpoint=URL&region=NAME]`. Needs BACKUP_PASSWORD_FILE.
-    #[arg(long, env = "BACKUP_URL", value_name = "URL", add = NonEmpty)]
+    #[arg(long, env = "BACKUP_URL", value_name = "URL", add = NonEmptyMark)]
     pub backup_url: Option<String>,
     /// File with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY for BACKUP_URL [default: those variables].
     #[arg(long, env = "BACKUP_CREDENTIALS_FILE", value_name = "FILE")]
-    #[arg(add = Input::File, add = Security, add = NonEmpty)]
+    #[arg(add = InputFileMark::File, add = SecurityMark, add = NonEmptyMark)]
     pub backup_credentials_file: Option<PathBuf>,
     /// Interval between the base snapshots in BACKUP_URL.
     #[arg(long, env = "BACKUP_EVERY", value_name = "TIME", default_value = "24h")]
@@ -95,11 +95,11 @@ impl ArchiverArgs {
     /// Returns the archiver's command, or `None` if BACKUP_URL is unset or cannot be used.
     pub(super) fn read(
         &self,
-        sources: &Sources,
+        sources: &SettingSources,
         password_file: Option<&Path>,
         data_dir: &Path,
         nodes_dir: &Path,
-        faults: &mut Faults,
+        faults: &mut ConfigurationFaults,
     ) -> Option<ArchiverCommand> {
         let credentials = self.backup_credentials_file.as_deref();
         faults.load("BACKUP_CREDENTIALS_FILE", credentials, |file| {

@@ -9,8 +9,8 @@ use axolotl_registry::http::BackupConfig;
 use axolotl_registry_core::features::backups::types::BackupRules;
 use axolotl_service::{password, user_file};
 use axolotl_settings::{
-    Faults, Sources,
-    marks::{Input, NonEmpty, Security},
+    ConfigurationFaults, SettingSources,
+    marks::{InputFileMark, NonEmptyMark, SecurityMark},
     saved::SettingsOrigin,
     value,
 };
@@ -24,7 +24,7 @@ pub struct OnlineBackupArgs {
     /// File whose first line is the password that encrypts the authority key and the store for `axolotl backup`. Needed unless
     /// that runs as the registry's user on its machine, and for BACKUP_URL.
     #[arg(long, env = "BACKUP_PASSWORD_FILE", value_name = "FILE")]
-    #[arg(add = Input::File, add = Security, add = NonEmpty)]
+    #[arg(add = InputFileMark::File, add = SecurityMark, add = NonEmptyMark)]
     pub backup_password_file: Option<PathBuf>,
     /// Warn when there is no backup younger than this; `off` never warns [default: 36h or 1.5 times BACKUP_EVERY, whichever
     /// is longer, once there is a backup].
@@ -33,16 +33,16 @@ pub struct OnlineBackupArgs {
     pub backup_max_age: Option<BackupRules>,
     /// File with the CAs (PEM) of nodes that serve JSON-RPC over TLS; backups are read from that port [default: the system's].
     #[arg(long, env = "CA_FILE", value_name = "FILE")]
-    #[arg(add = Input::File, add = Security, add = NonEmpty)]
+    #[arg(add = InputFileMark::File, add = SecurityMark, add = NonEmptyMark)]
     pub ca_file: Option<PathBuf>,
 }
 
 impl OnlineBackupArgs {
     pub(super) fn read(
         &self,
-        sources: &Sources,
+        sources: &SettingSources,
         data_dir: &Path,
-        faults: &mut Faults,
+        faults: &mut ConfigurationFaults,
     ) -> BackupConfig {
         let file = self.backup_password_file.as_deref();
         faults.load("BACKUP_PASSWORD_FILE", file, |file| {
@@ -56,7 +56,7 @@ impl OnlineBackupArgs {
         BackupConfig {
             password_file: file.map(absolute),
             ca_file: self.ca_file.as_deref().map(absolute),
-            settings: SettingsOrigin::of_registry(sources, data_dir),
+            settings_origin: SettingsOrigin::of_registry(sources, data_dir),
         }
     }
 }

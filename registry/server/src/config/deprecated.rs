@@ -2,17 +2,17 @@
 
 use std::path::PathBuf;
 
-use axolotl_settings::marks::{Input, Unused};
+use axolotl_settings::marks::{InputFileMark, UnusedByLauncherMark};
 use clap::Args;
 
 /// Deprecated arguments of `serve`.
 #[derive(Clone, Debug, Args)]
 pub struct DeprecatedArgs {
     /// Deprecated: a second file for the join token. A secret in it becomes the join token; a missing file is written.
-    #[arg(long, env = "JOIN_TOKEN_FILE", add = Input::OrCreated, add = Unused::NEEDS_OVERRIDE)]
+    #[arg(long, env = "JOIN_TOKEN_FILE", add = InputFileMark::OrCreated, add = UnusedByLauncherMark::NEEDS_OVERRIDE)]
     join_token_file: Option<PathBuf>,
     /// Deprecated: containers get their tokens in their data volumes, so this volume is not mounted.
-    #[arg(long, env = "DOCKER_JOIN_VOLUME", add = Unused::ENGINE)]
+    #[arg(long, env = "DOCKER_JOIN_VOLUME", add = UnusedByLauncherMark::ENGINE)]
     docker_join_volume: Option<String>,
 }
 

@@ -5,15 +5,15 @@ use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 use axolotl_common::Zone;
 use axolotl_service::registry_urls::RegistryUrls;
 use axolotl_settings::{
-    Faults,
-    marks::{Chart, Foreign, NonEmpty, Unused},
+    ConfigurationFaults,
+    marks::{ForeignVariableMark, HelmValueMark, NonEmptyMark, UnusedByLauncherMark},
     value,
 };
 use clap::Args;
 
 use super::{
     MIN_INTERVAL, RuntimeKind,
-    engines::{self, EngineConfig},
+    engines::{self, DockerEngineConfig},
 };
 
 /// Lowest memory limit of a node: an idle node needs this much.
@@ -48,48 +48,48 @@ pub struct DockerArgs {
         env = "DOCKER_HOST",
         default_value = "unix:///var/run/docker.sock"
     )]
-    #[arg(value_parser = value::text("unix:///path, tcp://host:port or ssh://user@host", is_engine), add = Unused::ENGINE, add = Foreign)]
+    #[arg(value_parser = value::text("unix:///path, tcp://host:port or ssh://user@host", is_engine), add = UnusedByLauncherMark::ENGINE, add = ForeignVariableMark)]
     pub docker_host: String,
     /// RUNTIME=docker: engines on separate machines, as comma-separated ZONE=URL pairs, such as
     /// eu-1=ssh://user@10.0.0.1,eu-2=tcp://10.0.0.2:2376. Validators are spread across the zones.
-    #[arg(long, env = "DOCKER_HOSTS", value_delimiter = ',', add = Unused::ENGINE)]
-    pub docker_hosts: Vec<EngineConfig>,
+    #[arg(long, env = "DOCKER_HOSTS", value_delimiter = ',', add = UnusedByLauncherMark::ENGINE)]
+    pub docker_hosts: Vec<DockerEngineConfig>,
     /// RUNTIME=docker: directory with ca.pem, cert.pem and key.pem; enables TLS for tcp:// engines.
-    #[arg(long, env = "DOCKER_CERT_PATH", add = Unused::ENGINE, add = Foreign, add = NonEmpty)]
+    #[arg(long, env = "DOCKER_CERT_PATH", add = UnusedByLauncherMark::ENGINE, add = ForeignVariableMark, add = NonEmptyMark)]
     pub docker_cert_path: Option<PathBuf>,
     /// RUNTIME=docker: network of the nodes' containers; created if missing.
     #[arg(long, env = "DOCKER_NETWORK", default_value = "axolotl_blockchain")]
-    #[arg(value_parser = value::text(EXPECTED_NAME, is_name), add = Unused::WITHOUT_DOCKER)]
+    #[arg(value_parser = value::text(EXPECTED_NAME, is_name), add = UnusedByLauncherMark::WITHOUT_DOCKER)]
     pub docker_network: String,
     /// RUNTIME=docker: node image.
     #[arg(long, env = "DOCKER_IMAGE", default_value = "axolotl-node:latest")]
-    #[arg(value_parser = value::text("the name of an image", |name| !name.is_empty()), add = Unused::WITHOUT_DOCKER)]
+    #[arg(value_parser = value::text("the name of an image", |name| !name.is_empty()), add = UnusedByLauncherMark::WITHOUT_DOCKER)]
     pub docker_image: String,
     /// RUNTIME=docker: name prefix of the containers and volumes that the registry creates.
     #[arg(long, env = "DOCKER_NAME_PREFIX", default_value = "")]
-    #[arg(value_parser = value::text(EXPECTED_NAME, |prefix| prefix.is_empty() || is_name(prefix)), add = Unused::ENGINE)]
+    #[arg(value_parser = value::text(EXPECTED_NAME, |prefix| prefix.is_empty() || is_name(prefix)), add = UnusedByLauncherMark::ENGINE)]
     pub docker_name_prefix: String,
     /// RUNTIME=docker: memory limit per node, such as 512m.
     #[arg(long, env = "DOCKER_NODE_MEMORY", default_value = "512m")]
-    #[arg(value_parser = value::size(MIN_MEMORY_BYTES), add = Unused::WITHOUT_DOCKER)]
+    #[arg(value_parser = value::size(MIN_MEMORY_BYTES), add = UnusedByLauncherMark::WITHOUT_DOCKER)]
     pub docker_node_memory: u64,
     /// REGISTRY_URL of the nodes that this registry starts: its URL, or those of all replicas, comma-separated [default:
     /// http://registry:9090, or its own address with RUNTIME=process].
     #[arg(long, env = "NODE_REGISTRY_URL")]
-    #[arg(add = Unused::WIRING.unless_overridden(), add = Chart("registry.service.clusterIP"))]
+    #[arg(add = UnusedByLauncherMark::WIRING.unless_overridden(), add = HelmValueMark("registry.service.clusterIP"))]
     pub node_registry_url: Option<RegistryUrls>,
     /// RUNTIME=docker: first port on 127.0.0.1 for publishing the nodes' libp2p ports; each node uses the next free
     /// one.
     #[arg(long, env = "PORT_START", default_value = "50054")]
-    #[arg(value_parser = value::port_base(), add = Unused::WITHOUT_DOCKER)]
+    #[arg(value_parser = value::port_base(), add = UnusedByLauncherMark::WITHOUT_DOCKER)]
     pub port_start: u16,
     /// RUNTIME=docker: first port on 127.0.0.1 for publishing the nodes' JSON-RPC ports.
     #[arg(long, env = "RPC_PORT_START", default_value = "8550")]
-    #[arg(value_parser = value::port_base(), add = Unused::WITHOUT_DOCKER)]
+    #[arg(value_parser = value::port_base(), add = UnusedByLauncherMark::WITHOUT_DOCKER)]
     pub rpc_port_start: u16,
     /// RUNTIME=docker: delay before starting the nodes still needed for the genesis.
     #[arg(long, env = "GENESIS_TIMEOUT", default_value = "30s")]
-    #[arg(value_parser = value::time_from(MIN_INTERVAL), add = Unused::WITHOUT_DOCKER)]
+    #[arg(value_parser = value::time_from(MIN_INTERVAL), add = UnusedByLauncherMark::WITHOUT_DOCKER)]
     pub genesis_timeout: Duration,
 }
 
@@ -97,31 +97,31 @@ pub struct DockerArgs {
 #[derive(Clone, Debug)]
 pub struct DockerConfig {
     /// Address of the engine.
-    pub host: String,
+    pub engine_address: String,
     /// Several engines, which are used instead of `host`.
-    pub engines: Vec<EngineConfig>,
+    pub engines: Vec<DockerEngineConfig>,
     /// Directory with the certificates for TLS.
-    pub certificates: Option<PathBuf>,
+    pub tls_certificate_dir: Option<PathBuf>,
     /// Nodes that are missing from the genesis are started after this time.
-    pub genesis_timeout: Duration,
+    pub genesis_nodes_timeout: Duration,
     /// Network of the containers.
     pub network: String,
     /// Image of nodes.
-    pub image: String,
+    pub node_image: String,
     /// Prefix of the names of containers and volumes.
     pub name_prefix: String,
     /// Memory limit of a container, in bytes.
-    pub memory: u64,
+    pub memory_limit_bytes: u64,
     /// URLs at which nodes reach the registry, if they were given.
-    pub node_registry_url: Option<String>,
+    pub registry_urls_for_nodes: Option<String>,
     /// First port for libp2p.
-    pub p2p_port: u16,
+    pub first_p2p_port: u16,
     /// First port for JSON-RPC.
-    pub rpc_port: u16,
+    pub first_rpc_port: u16,
 }
 
 impl DockerConfig {
-    pub(super) fn read(args: &DockerArgs, faults: &mut Faults) -> Self {
+    pub(super) fn read(args: &DockerArgs, faults: &mut ConfigurationFaults) -> Self {
         engines::check(&args.docker_hosts, faults);
 
         let has_engines = !args.docker_hosts.is_empty();
@@ -135,28 +135,28 @@ impl DockerConfig {
         }
 
         Self {
-            host: args.docker_host.clone(),
+            engine_address: args.docker_host.clone(),
             engines: args.docker_hosts.clone(),
-            certificates: args.docker_cert_path.clone(),
+            tls_certificate_dir: args.docker_cert_path.clone(),
             // With several engines no other tool starts nodes, so there are none to wait for.
-            genesis_timeout: if has_engines {
+            genesis_nodes_timeout: if has_engines {
                 Duration::ZERO
             } else {
                 args.genesis_timeout
             },
             network: args.docker_network.clone(),
-            image: args.docker_image.clone(),
+            node_image: args.docker_image.clone(),
             name_prefix: args.docker_name_prefix.clone(),
-            memory: args.docker_node_memory,
-            node_registry_url,
-            p2p_port: args.port_start,
-            rpc_port: args.rpc_port_start,
+            memory_limit_bytes: args.docker_node_memory,
+            registry_urls_for_nodes: node_registry_url,
+            first_p2p_port: args.port_start,
+            first_rpc_port: args.rpc_port_start,
         }
     }
 
     /// Returns `REGISTRY_URL` for containers and pods.
     pub fn registry_url(&self) -> String {
-        self.node_registry_url
+        self.registry_urls_for_nodes
             .as_deref()
             .unwrap_or(DEFAULT_REGISTRY_URL)
             .to_owned()

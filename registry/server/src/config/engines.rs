@@ -3,21 +3,21 @@
 use std::{collections::BTreeSet, str::FromStr};
 
 use axolotl_registry_core::instance::Machine;
-use axolotl_settings::Faults;
+use axolotl_settings::ConfigurationFaults;
 
 /// Precedes the address of an engine's machine, if the engine's URL does not contain that address.
 const ADDRESS_PARAMETER: &str = "?address=";
 
 /// An engine, and its machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct EngineConfig {
+pub struct DockerEngineConfig {
     /// Address of the engine, as in `DOCKER_HOST`.
-    pub host: String,
+    pub engine_address: String,
     /// The machine. Its name is the address at which others reach the ports of its nodes.
     pub machine: Machine,
 }
 
-impl FromStr for EngineConfig {
+impl FromStr for DockerEngineConfig {
     type Err = &'static str;
 
     fn from_str(entry: &str) -> Result<Self, Self::Err> {
@@ -29,7 +29,7 @@ impl FromStr for EngineConfig {
 }
 
 /// Checks that each machine is named once.
-pub(super) fn check(engines: &[EngineConfig], faults: &mut Faults) {
+pub(super) fn check(engines: &[DockerEngineConfig], faults: &mut ConfigurationFaults) {
     let mut seen = BTreeSet::new();
     for name in engines.iter().map(|engine| &engine.machine.name) {
         if !seen.insert(name) {
@@ -41,7 +41,7 @@ pub(super) fn check(engines: &[EngineConfig], faults: &mut Faults) {
 }
 
 /// Parses `ZONE=URL`, optionally followed by `?address=HOST`.
-fn parse(entry: &str) -> Option<EngineConfig> {
+fn parse(entry: &str) -> Option<DockerEngineConfig> {
     let (zone, rest) = entry.split_once('=')?;
     let (url, address) = match rest.split_once(ADDRESS_PARAMETER) {
         Some((url, address)) => (url, Some(address)),
@@ -56,8 +56,8 @@ fn parse(entry: &str) -> Option<EngineConfig> {
     };
     let name = address.or(url_host).filter(|name| is_host(name))?;
 
-    Some(EngineConfig {
-        host: url.to_owned(),
+    Some(DockerEngineConfig {
+        engine_address: url.to_owned(),
         machine: Machine {
             name: name.to_owned(),
             zone: Some(zone.parse().ok()?),
@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_engine_has_a_zone_and_an_address_for_others() {
+    fn a_docker_host_entry_needs_a_zone_and_an_address_that_other_machines_can_reach() {
         let table = [
             ("a=ssh://user@10.0.0.1", "ssh://user@10.0.0.1", "10.0.0.1"),
             (
@@ -105,7 +105,11 @@ mod tests {
         for (entry, host, name) in table {
             let engine = parse(entry).unwrap();
             let zone = engine.machine.zone.as_ref().map(ToString::to_string);
-            let found = (&*engine.host, &*engine.machine.name, zone.as_deref());
+            let found = (
+                &*engine.engine_address,
+                &*engine.machine.name,
+                zone.as_deref(),
+            );
             assert_eq!(found, (host, name, Some("a")), "{entry}");
         }
         for wrong in [
@@ -122,8 +126,8 @@ mod tests {
     }
 
     #[test]
-    fn each_machine_is_named_once() {
-        let mut faults = Faults::default();
+    fn listing_the_same_machine_twice_as_a_docker_host_is_refused() {
+        let mut faults = ConfigurationFaults::default();
         let engines =
             ["a=tcp://one:2376", "b=ssh://one", "c=ssh://two"].map(|entry| entry.parse().unwrap());
         check(&engines, &mut faults);

@@ -40,12 +40,12 @@ mod tests {
             url.unwrap_or_default(),
         ]);
         config
-            .map(|config| config.gateway)
+            .map(|config| config.gateway_address)
             .map_err(|faults| faults.lines)
     }
 
     #[test]
-    fn the_gateway_is_at_the_host_of_the_registry_or_where_the_setting_says() {
+    fn the_gateway_url_uses_the_registrys_host_unless_a_url_is_configured() {
         let usual = read("8545", Some("")).unwrap();
         let at = |host| usual.seen_from(Some(host));
         assert_eq!(at("localhost:9090").unwrap(), "http://localhost:8545");

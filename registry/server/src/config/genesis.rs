@@ -11,16 +11,16 @@ use axolotl_common::genesis::{
     ConsensusTiming, GenesisDifference, GenesisDocument, GenesisTemplate, MAX_CHAIN_ID,
     MAX_IDLE_INTERVAL_MS, MAX_TEMPLATE_BYTES,
 };
-use axolotl_files::{copy_text, remove_if_there};
+use axolotl_files::{copy_text, remove_if_exists};
 use axolotl_large_genesis::staged;
 use axolotl_ledger::{
-    Finding, TemplateError, TemplateFile, findings_in,
-    standard_contracts::{self, Selection},
+    GenesisFinding, TemplateError, TemplateFile, findings_in,
+    standard_contracts::{self, StandardContractSelection},
 };
 use axolotl_registry::service::wall_ms;
-use axolotl_registry_core::Warning;
+use axolotl_registry_core::OperatorWarning;
 use axolotl_service::user_file;
-use axolotl_settings::{Faults, marks::Input, path::is_pipe, value};
+use axolotl_settings::{ConfigurationFaults, marks::InputFileMark, path::is_pipe, value};
 use axolotl_storage::genesis_file::{is_large, staged::stage};
 use clap::Args;
 use humantime::format_duration;
@@ -32,7 +32,7 @@ use super::MIN_INTERVAL;
 pub struct GenesisArgs {
     /// Genesis template of a custom chain: geth's JSON without validators, as `axolotl genesis template` writes it. If unset or
     /// an empty file, a new chain is a development chain, with ten accounts whose keys are public.
-    #[arg(long, env = "GENESIS_TEMPLATE_FILE", value_name = "FILE", add = Input::File)]
+    #[arg(long, env = "GENESIS_TEMPLATE_FILE", value_name = "FILE", add = InputFileMark::File)]
     pub genesis_template_file: Option<PathBuf>,
     /// Chain ID of a new development chain; a template has its own [default: 7777].
     #[arg(long, env = "DEV_CHAIN_ID", value_name = "ID")]
@@ -55,22 +55,22 @@ pub struct GenesisArgs {
         default_value = "false",
         value_name = "WHICH"
     )]
-    pub standard_contracts: Selection,
+    pub standard_contracts: StandardContractSelection,
 }
 
 /// Settings of the genesis.
 #[derive(Clone, Debug)]
 pub struct GenesisConfig {
-    source: TemplateSource,
+    template_source: GenesisTemplateSource,
     /// The standard contracts that are added to a new genesis.
-    standard_contracts: Selection,
+    standard_contracts: StandardContractSelection,
     /// The chain ID of a development chain, if one was chosen.
     dev_chain_id: Option<u64>,
 }
 
 /// Where the template of a new genesis comes from.
 #[derive(Clone, Debug)]
-enum TemplateSource {
+enum GenesisTemplateSource {
     /// The built-in template of a development chain.
     Development(ConsensusTiming),
     /// A file and its content.
@@ -84,16 +84,16 @@ enum TemplateSource {
 
 /// The result of [`GenesisConfig::prepare`].
 #[derive(Debug)]
-pub struct Prepared {
+pub struct PreparedGenesis {
     /// What a genesis is formed from, if the store has none.
     pub template: GenesisTemplate,
     /// How the configured template differs from the genesis in the store.
-    pub differences: Option<String>,
+    pub differences_from_stored: Option<String>,
 }
 
 /// Why a file holds no template.
 #[derive(Debug, thiserror::Error)]
-enum TemplateFault {
+enum GenesisTemplateFault {
     #[error(
         "{0}; `axolotl genesis template` writes one, which the registry's user must be able to read"
     )]
@@ -110,7 +110,7 @@ impl GenesisConfig {
     /// Returns whether the template names its validators' keys. Returns `false` for a large
     /// template, which has not been read yet.
     pub(super) fn names_validators(&self) -> bool {
-        matches!(&self.source, TemplateSource::Template(_, file) if !file.template.validator_keys().is_empty())
+        matches!(&self.template_source, GenesisTemplateSource::Template(_, file) if !file.template.validator_keys().is_empty())
     }
 
     /// Reads and checks the settings; `None` when one is wrong.
@@ -118,17 +118,17 @@ impl GenesisConfig {
         args: &GenesisArgs,
         timer_divisor: u32,
         has_store: bool,
-        faults: &mut Faults,
+        faults: &mut ConfigurationFaults,
     ) -> Option<Self> {
         let timing = timing(args, timer_divisor, faults);
         let source = match args.genesis_template_file.clone() {
-            None => TemplateSource::Development(timing),
-            Some(path) if is_large(&path) => TemplateSource::LargeTemplate(path),
-            Some(path) if is_pipe(&path) => TemplateSource::Deferred(path),
+            None => GenesisTemplateSource::Development(timing),
+            Some(path) if is_large(&path) => GenesisTemplateSource::LargeTemplate(path),
+            Some(path) if is_pipe(&path) => GenesisTemplateSource::Deferred(path),
             Some(path) => match read_template(&path) {
-                Ok(None) => TemplateSource::Development(timing),
-                Ok(Some(file)) => TemplateSource::Template(path, Box::new(file)),
-                Err(_) if has_store => TemplateSource::Deferred(path),
+                Ok(None) => GenesisTemplateSource::Development(timing),
+                Ok(Some(file)) => GenesisTemplateSource::Template(path, Box::new(file)),
+                Err(_) if has_store => GenesisTemplateSource::Deferred(path),
                 Err(fault) => {
                     faults.add(format!("{}: {fault}", setting(&path)));
                     return None;
@@ -136,13 +136,13 @@ impl GenesisConfig {
             },
         };
 
-        if args.dev_chain_id.is_some() && !matches!(source, TemplateSource::Development(_)) {
+        if args.dev_chain_id.is_some() && !matches!(source, GenesisTemplateSource::Development(_)) {
             faults
                 .add("DEV_CHAIN_ID: GENESIS_TEMPLATE_FILE has its own chain ID; unset one of them");
         }
 
         Some(Self {
-            source,
+            template_source: source,
             dev_chain_id: args.dev_chain_id,
             standard_contracts: args.standard_contracts,
         })
@@ -159,12 +159,12 @@ impl GenesisConfig {
         &self,
         chain: Option<&GenesisDocument>,
         data_dir: &Path,
-    ) -> anyhow::Result<Prepared> {
+    ) -> anyhow::Result<PreparedGenesis> {
         let Some(chain) = chain else {
             let template = self.for_new_chain(data_dir)?;
-            return Ok(Prepared {
+            return Ok(PreparedGenesis {
                 template,
-                differences: None,
+                differences_from_stored: None,
             });
         };
 
@@ -184,9 +184,9 @@ impl GenesisConfig {
 
         // The template is only a placeholder, because no second genesis is ever formed.
         let template = GenesisTemplate::development(&ConsensusTiming::default());
-        Ok(Prepared {
+        Ok(PreparedGenesis {
             template,
-            differences,
+            differences_from_stored: differences,
         })
     }
 
@@ -202,25 +202,25 @@ impl GenesisConfig {
             (!found.is_empty()).then(|| GenesisDifference::summary(&found))
         };
 
-        let (path, differences) = match &self.source {
-            TemplateSource::Development(_) => return Ok(None),
-            TemplateSource::Template(path, file) => (path, summary(file)),
+        let (path, differences) = match &self.template_source {
+            GenesisTemplateSource::Development(_) => return Ok(None),
+            GenesisTemplateSource::Template(path, file) => (path, summary(file)),
             // Comparing the accounts would delay each restart and failover, so that is left to
             // `axolotl doctor`.
-            TemplateSource::LargeTemplate(path) => (
+            GenesisTemplateSource::LargeTemplate(path) => (
                 path,
                 chain
                     .has_alloc()
                     .then(|| "it has fewer accounts".to_owned()),
             ),
-            TemplateSource::Deferred(path) if is_development && is_pipe(path) => (
+            GenesisTemplateSource::Deferred(path) if is_development && is_pipe(path) => (
                 path,
                 read_template(path)
                     .with_context(|| setting(path))?
                     .as_ref()
                     .and_then(summary),
             ),
-            TemplateSource::Deferred(path) => {
+            GenesisTemplateSource::Deferred(path) => {
                 tracing::info!(
                     "{} is not read: the store has the genesis of chain {}",
                     setting(path),
@@ -237,7 +237,7 @@ impl GenesisConfig {
                  template or none, or start a new chain in another directory",
                 setting(path)
             );
-            tracing::warn!("{}", Warning::TemplateIgnored { differences });
+            tracing::warn!("{}", OperatorWarning::TemplateIgnored { differences });
         }
         Ok(differences)
     }
@@ -248,15 +248,19 @@ impl GenesisConfig {
         copy_text(path, &copy)?;
 
         let source = if is_large(&copy) {
-            TemplateSource::LargeTemplate(copy.clone())
+            GenesisTemplateSource::LargeTemplate(copy.clone())
         } else {
             let file = read_template(&copy)?
                 .context("it is empty; for a development chain, name no template")?;
-            TemplateSource::Template(path.to_owned(), Box::new(file))
+            GenesisTemplateSource::Template(path.to_owned(), Box::new(file))
         };
 
-        let template = Self { source, ..*self }.for_new_chain(data_dir);
-        remove_if_there(&copy)?;
+        let template = Self {
+            template_source: source,
+            ..*self
+        }
+        .for_new_chain(data_dir);
+        remove_if_exists(&copy)?;
         template
     }
 
@@ -267,21 +271,21 @@ impl GenesisConfig {
             anyhow::Ok(file.template.clone())
         };
 
-        let mut template = match &self.source {
-            TemplateSource::Development(timing) => {
+        let mut template = match &self.template_source {
+            GenesisTemplateSource::Development(timing) => {
                 let usual = GenesisTemplate::development(timing).funding_tools();
                 match self.dev_chain_id {
                     Some(chain_id) => usual.in_development_mode(chain_id),
                     None => usual,
                 }
             }
-            TemplateSource::Template(path, file) => checked(path, file)?,
-            TemplateSource::Deferred(path) => {
+            GenesisTemplateSource::Template(path, file) => checked(path, file)?,
+            GenesisTemplateSource::Deferred(path) => {
                 return self
                     .read_via_copy(path, data_dir)
                     .with_context(|| setting(path));
             }
-            TemplateSource::LargeTemplate(path) => {
+            GenesisTemplateSource::LargeTemplate(path) => {
                 tracing::info!(path = %path.display(), "reading the genesis template; millions of accounts take minutes");
                 let file =
                     stage(path, data_dir, wall_ms() / 1_000).context("GENESIS_TEMPLATE_FILE")?;
@@ -289,7 +293,7 @@ impl GenesisConfig {
                     self.standard_contracts
                         .contracts()
                         .iter()
-                        .all(|wanted| file.possible_contracts.contains(wanted)),
+                        .all(|wanted| file.available_standard_contracts.contains(wanted)),
                     "STANDARD_CONTRACTS: they cannot be added to a template above 2 MiB; pass --standard-contracts to \
                      the command that writes the template"
                 );
@@ -309,13 +313,17 @@ fn setting(path: &Path) -> String {
     format!("GENESIS_TEMPLATE_FILE={}", path.display())
 }
 
-fn log_findings(findings: &[Finding]) {
+fn log_findings(findings: &[GenesisFinding]) {
     for finding in findings {
         tracing::warn!("{finding}");
     }
 }
 
-fn timing(args: &GenesisArgs, timer_divisor: u32, faults: &mut Faults) -> ConsensusTiming {
+fn timing(
+    args: &GenesisArgs,
+    timer_divisor: u32,
+    faults: &mut ConfigurationFaults,
+) -> ConsensusTiming {
     let empty_interval = args.empty_block_interval;
     let min_interval = args.min_block_interval;
     if empty_interval > Duration::from_millis(MAX_IDLE_INTERVAL_MS) {
@@ -351,7 +359,7 @@ fn timing(args: &GenesisArgs, timer_divisor: u32, faults: &mut Faults) -> Consen
 
 /// Reads a template and checks that nodes would accept a genesis formed from it. Returns `None` for
 /// an empty file.
-fn read_template(path: &Path) -> Result<Option<TemplateFile>, TemplateFault> {
+fn read_template(path: &Path) -> Result<Option<TemplateFile>, GenesisTemplateFault> {
     let text = user_file::read_up_to(path, MAX_TEMPLATE_BYTES as u64)?;
     // The Compose file of release c010081 mounts /dev/null where no template is named.
     if text.is_empty() {
@@ -365,7 +373,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn templates_are_checked_as_nodes_do() {
+    fn an_invalid_genesis_template_is_refused_with_an_error_that_names_the_fault() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("chain.json");
         let fault = |text: &str| {

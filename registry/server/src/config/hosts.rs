@@ -43,7 +43,7 @@ mod tests {
     fn read(names: &[&str]) -> Result<OwnHosts, Vec<String>> {
         let config = ServeArgs::from_flags(&["--registry-hosts", &names.join(",")]);
         config
-            .map(|config| config.hosts)
+            .map(|config| config.own_hosts)
             .map_err(|faults| faults.lines)
     }
 
@@ -63,7 +63,7 @@ mod tests {
             "registry.example",
             "REGISTRY.example.:443",
         ] {
-            assert!(hosts.include(own), "{own}");
+            assert!(hosts.matches_host_header(own), "{own}");
         }
         for foreign in [
             "",
@@ -73,7 +73,7 @@ mod tests {
             "localhost.evil.example",
             "notregistry.example",
         ] {
-            assert!(!hosts.include(foreign), "{foreign}");
+            assert!(!hosts.matches_host_header(foreign), "{foreign}");
         }
     }
 

@@ -9,8 +9,8 @@ use axolotl_common::{KeyPair, tokens::TokenDerivationKey};
 use axolotl_registry_kubernetes::{KubernetesOptions, PodTemplate, check, parse_quantity};
 use axolotl_service::user_file;
 use axolotl_settings::{
-    Faults,
-    marks::{Chart, Input, Unused},
+    ConfigurationFaults,
+    marks::{HelmValueMark, InputFileMark, UnusedByLauncherMark},
     value,
 };
 use clap::{ArgAction, Args};
@@ -29,47 +29,47 @@ const EXPECTED_SIZE: &str = "a size such as 512Mi or 10Gi";
 #[derive(Clone, Debug, Args)]
 pub struct KubernetesArgs {
     /// RUNTIME=kubernetes: namespace of the nodes [default: the registry's namespace].
-    #[arg(long, env = "KUBERNETES_NAMESPACE", add = Unused::KUBERNETES, add = Chart("--namespace"))]
+    #[arg(long, env = "KUBERNETES_NAMESPACE", add = UnusedByLauncherMark::KUBERNETES, add = HelmValueMark("--namespace"))]
     pub kubernetes_namespace: Option<String>,
     /// RUNTIME=kubernetes: URL of an API server that needs no authentication, such as `kubectl proxy`
     /// [default: the in-cluster API server].
-    #[arg(long, env = "KUBERNETES_API_URL", add = Unused::KUBERNETES)]
+    #[arg(long, env = "KUBERNETES_API_URL", add = UnusedByLauncherMark::KUBERNETES)]
     pub kubernetes_api_url: Option<String>,
     /// RUNTIME=kubernetes: node image.
     #[arg(long, env = "KUBERNETES_IMAGE", default_value = "axolotl-node:latest")]
-    #[arg(value_parser = value::text("the name of an image", |name| !name.is_empty()), add = Unused::KUBERNETES, add = Chart("images.node"))]
+    #[arg(value_parser = value::text("the name of an image", |name| !name.is_empty()), add = UnusedByLauncherMark::KUBERNETES, add = HelmValueMark("images.node"))]
     pub kubernetes_image: String,
     /// RUNTIME=kubernetes: storage class of the nodes' volumes [default: the cluster's default class].
     #[arg(long, env = "KUBERNETES_STORAGE_CLASS")]
-    #[arg(add = Unused::KUBERNETES, add = Chart("nodes.storage.className"))]
+    #[arg(add = UnusedByLauncherMark::KUBERNETES, add = HelmValueMark("nodes.storage.className"))]
     pub kubernetes_storage_class: Option<String>,
     /// RUNTIME=kubernetes: size of each node's volume.
     #[arg(long, env = "KUBERNETES_STORAGE_SIZE", default_value = "10Gi")]
-    #[arg(value_parser = value::text(EXPECTED_SIZE, is_quantity), add = Unused::KUBERNETES, add = Chart("nodes.storage.size"))]
+    #[arg(value_parser = value::text(EXPECTED_SIZE, is_quantity), add = UnusedByLauncherMark::KUBERNETES, add = HelmValueMark("nodes.storage.size"))]
     pub kubernetes_storage_size: String,
     /// RUNTIME=kubernetes: size up to which a node's volume is expanded as it fills, such as 500Gi [default: no expansion].
     #[arg(long, env = "KUBERNETES_STORAGE_LIMIT")]
-    #[arg(add = Unused::KUBERNETES, add = Chart("nodes.storage.limit"))]
+    #[arg(add = UnusedByLauncherMark::KUBERNETES, add = HelmValueMark("nodes.storage.limit"))]
     pub kubernetes_storage_limit: Option<String>,
     /// RUNTIME=kubernetes: volume access mode: ReadWriteOnce, or ReadWriteOncePod if the storage supports it.
     #[arg(long, env = "KUBERNETES_ACCESS_MODE", default_value = "ReadWriteOnce")]
-    #[arg(value_parser = value::choice(&ACCESS_MODES), add = Unused::KUBERNETES, add = Chart("nodes.storage.accessMode"))]
+    #[arg(value_parser = value::choice(&ACCESS_MODES), add = UnusedByLauncherMark::KUBERNETES, add = HelmValueMark("nodes.storage.accessMode"))]
     pub kubernetes_access_mode: &'static str,
     /// RUNTIME=kubernetes: memory request and limit of each node.
     #[arg(long, env = "KUBERNETES_NODE_MEMORY", default_value = "512Mi")]
-    #[arg(value_parser = value::text(EXPECTED_SIZE, is_quantity), add = Unused::KUBERNETES, add = Chart("nodes.memory"))]
+    #[arg(value_parser = value::text(EXPECTED_SIZE, is_quantity), add = UnusedByLauncherMark::KUBERNETES, add = HelmValueMark("nodes.memory"))]
     pub kubernetes_node_memory: String,
     /// RUNTIME=kubernetes: whether the cluster assigns the user and group ids of pods, as OpenShift does: true or false.
     #[arg(long, env = "KUBERNETES_ASSIGNED_USER_IDS", default_value = "false", value_name = "BOOL", action = ArgAction::Set)]
-    #[arg(value_parser = value::boolean(), add = Unused::KUBERNETES, add = Chart("assignedUserIds"))]
+    #[arg(value_parser = value::boolean(), add = UnusedByLauncherMark::KUBERNETES, add = HelmValueMark("assignedUserIds"))]
     pub kubernetes_assigned_user_ids: bool,
     /// RUNTIME=kubernetes: name prefix of the objects that the registry creates.
     #[arg(long, env = "KUBERNETES_PREFIX", default_value = "axolotl-")]
-    #[arg(value_parser = value::text("at most 30 lower-case letters, digits and '-', starting with a letter", is_prefix), add = Unused::KUBERNETES)]
+    #[arg(value_parser = value::text("at most 30 lower-case letters, digits and '-', starting with a letter", is_prefix), add = UnusedByLauncherMark::KUBERNETES)]
     pub kubernetes_prefix: String,
     /// RUNTIME=kubernetes: pod template for nodes (YAML or JSON) with labels, annotations, pull secrets and scheduling fields.
     #[arg(long, env = "KUBERNETES_POD_TEMPLATE_FILE")]
-    #[arg(value_parser = value::optional_path(), add = Input::File, add = Unused::KUBERNETES, add = Chart("nodes.podTemplate"))]
+    #[arg(value_parser = value::optional_path(), add = InputFileMark::File, add = UnusedByLauncherMark::KUBERNETES, add = HelmValueMark("nodes.podTemplate"))]
     pub kubernetes_pod_template_file: Option<PathBuf>,
 }
 
@@ -77,11 +77,11 @@ pub struct KubernetesArgs {
 #[derive(Clone, Debug)]
 pub struct KubernetesConfig {
     args: KubernetesArgs,
-    template: PodTemplate,
+    pod_template: PodTemplate,
 }
 
 impl KubernetesConfig {
-    pub(super) fn read(args: &KubernetesArgs, faults: &mut Faults) -> Self {
+    pub(super) fn read(args: &KubernetesArgs, faults: &mut ConfigurationFaults) -> Self {
         let limit = args.kubernetes_storage_limit.as_deref().unwrap_or_default();
         let size = &args.kubernetes_storage_size;
         if !limit.is_empty() && parse_quantity(limit) < parse_quantity(size) {
@@ -96,7 +96,7 @@ impl KubernetesConfig {
             .filter(|file| !file.as_os_str().is_empty());
         Self {
             args: args.clone(),
-            template: faults
+            pod_template: faults
                 .load("KUBERNETES_POD_TEMPLATE_FILE", file, read_template)
                 .unwrap_or_default(),
         }
@@ -113,28 +113,28 @@ impl KubernetesConfig {
         let args = self.args.clone();
         let given = |text: Option<String>| text.filter(|text| !text.is_empty());
         KubernetesOptions {
-            api: given(args.kubernetes_api_url),
+            unauthenticated_api_url: given(args.kubernetes_api_url),
             namespace: given(args.kubernetes_namespace),
-            image: args.kubernetes_image,
+            node_image: args.kubernetes_image,
             storage_class: given(args.kubernetes_storage_class),
-            storage_size: args.kubernetes_storage_size,
-            storage_limit: args
+            volume_size: args.kubernetes_storage_size,
+            volume_expansion_limit_bytes: args
                 .kubernetes_storage_limit
                 .as_deref()
                 .and_then(parse_quantity),
-            access_mode: args.kubernetes_access_mode.to_owned(),
-            memory: args.kubernetes_node_memory,
-            cpus: None,
-            ipv6: false,
-            assigned_user_ids: args.kubernetes_assigned_user_ids,
-            prefix: args.kubernetes_prefix,
+            volume_access_mode: args.kubernetes_access_mode.to_owned(),
+            pod_memory: args.kubernetes_node_memory,
+            cpu_limit: None,
+            may_use_ipv6: false,
+            has_cluster_assigned_user_ids: args.kubernetes_assigned_user_ids,
+            name_prefix: args.kubernetes_prefix,
             store_id,
             registry_url,
-            tokens,
-            environment,
-            secret_variables: BTreeSet::new(),
-            files: Vec::new(),
-            template: self.template.clone(),
+            token_derivation_key: tokens,
+            extra_node_environment: environment,
+            secret_variable_names: BTreeSet::new(),
+            node_files: Vec::new(),
+            pod_template: self.pod_template.clone(),
         }
     }
 }
@@ -158,8 +158,8 @@ impl KubernetesArgs {
     ///
     /// # Errors
     /// Lists every fault.
-    pub fn read(&self) -> Result<KubernetesConfig, Faults> {
-        Faults::collect(|faults| Some(KubernetesConfig::read(self, faults)))
+    pub fn read(&self) -> Result<KubernetesConfig, ConfigurationFaults> {
+        ConfigurationFaults::collect(|faults| Some(KubernetesConfig::read(self, faults)))
     }
 }
 
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_template_is_read_as_saved_or_stops_the_start() {
+    fn a_pod_template_file_may_have_a_bom_and_crlf_but_a_missing_or_invalid_one_is_refused() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("pod.yaml");
         let file = path.to_str().unwrap();
@@ -212,11 +212,11 @@ mod tests {
 
         fs::write(&path, "\u{feff}spec:\r\n  priorityClassName: high\r\n").unwrap();
         let expected = PodTemplate::parse("spec: {priorityClassName: high}").unwrap();
-        assert_eq!(args.read().unwrap().template, expected);
+        assert_eq!(args.read().unwrap().pod_template, expected);
     }
 
     #[test]
-    fn a_storage_limit_is_a_size_that_volumes_can_grow_to() {
+    fn the_storage_limit_must_be_a_valid_quantity_no_smaller_than_the_initial_volume_size() {
         for (limit, is_valid) in [
             ("", true),
             ("10Gi", true),
@@ -235,7 +235,7 @@ mod tests {
             let config = Check::parse_from(line.iter().copied()).args.read().unwrap();
             let tokens = TokenDerivationKey::derive(&KeyPair::generate());
             let options = config.options(String::new(), String::new(), tokens, Vec::new());
-            options.assigned_user_ids
+            options.has_cluster_assigned_user_ids
         };
         assert!(!assigned(&["check"]));
         assert!(assigned(&["check", "--kubernetes-assigned-user-ids=true"]));

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use axolotl_settings::{marks::Unused, value};
+use axolotl_settings::{marks::UnusedByLauncherMark, value};
 use clap::Args;
 
 use super::docker::MIN_MEMORY_BYTES;
@@ -34,6 +34,6 @@ pub struct NodeLimits {
     pub full_copies: Option<usize>,
     /// RUNTIME=process: memory limit per node, such as 512m [default: all]. A node that exceeds it is restarted.
     #[arg(long, env = "PROCESS_NODE_MEMORY")]
-    #[arg(value_parser = value::size(MIN_MEMORY_BYTES), add = Unused::WITH_DOCKER)]
+    #[arg(value_parser = value::size(MIN_MEMORY_BYTES), add = UnusedByLauncherMark::WITH_DOCKER)]
     pub process_node_memory: Option<u64>,
 }

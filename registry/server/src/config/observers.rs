@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axolotl_registry_core::features::scaling::types::{LoadTarget, MAX_OBSERVERS, ObserverRules};
-use axolotl_settings::{Faults, value};
+use axolotl_settings::{ConfigurationFaults, value};
 use clap::Args;
 
 /// Arguments about observers.
@@ -30,7 +30,7 @@ pub struct ObserverArgs {
 }
 
 impl ObserverArgs {
-    pub(super) fn read(&self, faults: &mut Faults) -> ObserverRules {
+    pub(super) fn read(&self, faults: &mut ConfigurationFaults) -> ObserverRules {
         let min = self.min_observers;
         let max = self.max_observers;
         let reads = self.observer_target_rps.map(LoadTarget::ReadsPerSecond);
@@ -50,10 +50,10 @@ impl ObserverArgs {
         }
 
         ObserverRules {
-            min,
-            max,
-            target: reads.or(cpu),
-            cool_down: self.observer_cool_down,
+            min_observers: min,
+            max_observers: max,
+            load_target: reads.or(cpu),
+            scale_down_delay: self.observer_cool_down,
         }
     }
 }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use axolotl_common::PublicKey;
 use axolotl_registry::signing::SigningCommand;
-use axolotl_settings::marks::{NonEmpty, Security, Unused};
+use axolotl_settings::marks::{NonEmptyMark, SecurityMark, UnusedByLauncherMark};
 use clap::Args;
 
 use super::absolute;
@@ -20,7 +20,7 @@ pub struct SigningArgs {
         value_name = "PROGRAM",
         requires = "authority_public_key"
     )]
-    #[arg(add = Security, add = NonEmpty, add = Unused::NEEDS_OVERRIDE)]
+    #[arg(add = SecurityMark, add = NonEmptyMark, add = UnusedByLauncherMark::NEEDS_OVERRIDE)]
     pub authority_command: Option<PathBuf>,
     /// Public key of the AUTHORITY_COMMAND signer.
     #[arg(
@@ -29,7 +29,7 @@ pub struct SigningArgs {
         value_name = "KEY",
         requires = "authority_command"
     )]
-    #[arg(add = Security, add = Unused::NEEDS_OVERRIDE)]
+    #[arg(add = SecurityMark, add = UnusedByLauncherMark::NEEDS_OVERRIDE)]
     #[arg(value_parser = axolotl_settings::value::parsed::<PublicKey>("a public key, 64 hexadecimal digits"))]
     pub authority_public_key: Option<PublicKey>,
 }

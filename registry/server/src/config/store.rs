@@ -3,10 +3,10 @@
 use std::{net::SocketAddr, path::PathBuf};
 
 use axolotl_registry::etcd::{EtcdAddress, EtcdSettings};
-use axolotl_service::http_client::{ClientIdentity, Trust};
+use axolotl_service::http_client::{ClientIdentity, TlsTrust};
 use axolotl_settings::{
-    Faults,
-    marks::{Chart, Input, Unused},
+    ConfigurationFaults,
+    marks::{HelmValueMark, InputFileMark, UnusedByLauncherMark},
     value,
 };
 use clap::Args;
@@ -19,19 +19,19 @@ pub struct StoreArgs {
     /// Store in etcd that replicas of the registry share: `etcd://host:2379,host:2379/prefix`, or `etcds://` for TLS. If unset,
     /// the store is in DATA_DIR.
     #[arg(long, env = "STORE_URL", value_name = "URL")]
-    #[arg(add = Unused::REPLICAS, add = Chart("registry.etcd"))]
+    #[arg(add = UnusedByLauncherMark::REPLICAS, add = HelmValueMark("registry.etcd"))]
     pub store_url: Option<EtcdAddress>,
     /// File with the CAs (PEM) of etcd's certificates [default: the system's].
     #[arg(long, env = "STORE_CA_FILE", value_name = "FILE")]
-    #[arg(value_parser = value::optional_path(), add = Input::File, add = Unused::REPLICAS, add = Chart("registry.etcd.tlsSecret"))]
+    #[arg(value_parser = value::optional_path(), add = InputFileMark::File, add = UnusedByLauncherMark::REPLICAS, add = HelmValueMark("registry.etcd.tlsSecret"))]
     pub store_ca_file: Option<PathBuf>,
     /// File with the client certificate (PEM) for etcd.
     #[arg(long, env = "STORE_CERT_FILE", value_name = "FILE")]
-    #[arg(value_parser = value::optional_path(), add = Input::File, add = Unused::REPLICAS, add = Chart("registry.etcd.tlsSecret"))]
+    #[arg(value_parser = value::optional_path(), add = InputFileMark::File, add = UnusedByLauncherMark::REPLICAS, add = HelmValueMark("registry.etcd.tlsSecret"))]
     pub store_cert_file: Option<PathBuf>,
     /// File with the key (PEM) of that certificate.
     #[arg(long, env = "STORE_KEY_FILE", value_name = "FILE")]
-    #[arg(value_parser = value::optional_path(), add = Input::File, add = Unused::REPLICAS, add = Chart("registry.etcd.tlsSecret"))]
+    #[arg(value_parser = value::optional_path(), add = InputFileMark::File, add = UnusedByLauncherMark::REPLICAS, add = HelmValueMark("registry.etcd.tlsSecret"))]
     pub store_key_file: Option<PathBuf>,
 }
 
@@ -44,7 +44,7 @@ pub struct ReplicaArgs {
     /// With STORE_URL: URL at which the other replicas reach this one [default: `https://HOSTNAME:TLS_PORT`, or else
     /// `http://BIND_ADDR:PORT`].
     #[arg(long, env = "REPLICA_URL", value_name = "URL")]
-    #[arg(add = Unused::REPLICAS, add = Chart("registry.replicas"))]
+    #[arg(add = UnusedByLauncherMark::REPLICAS, add = HelmValueMark("registry.replicas"))]
     pub replica_url: Option<String>,
 }
 
@@ -54,7 +54,7 @@ pub struct ReplicaConfig {
     /// How to reach etcd.
     pub etcd: EtcdSettings,
     /// Where the other replicas reach this one.
-    pub url: Url,
+    pub advertised_url: Url,
 }
 
 impl StoreArgs {
@@ -62,14 +62,14 @@ impl StoreArgs {
     ///
     /// # Errors
     /// Lists every fault.
-    pub fn read_required(&self) -> Result<EtcdSettings, Faults> {
+    pub fn read_required(&self) -> Result<EtcdSettings, ConfigurationFaults> {
         if self.store_url.is_none() {
-            return Err(Faults::one("STORE_URL is not set"));
+            return Err(ConfigurationFaults::one("STORE_URL is not set"));
         }
-        Faults::collect(|faults| self.read(faults))
+        ConfigurationFaults::collect(|faults| self.read(faults))
     }
 
-    fn read(&self, faults: &mut Faults) -> Option<EtcdSettings> {
+    fn read(&self, faults: &mut ConfigurationFaults) -> Option<EtcdSettings> {
         let [ca, certificate, key] = [
             &self.store_ca_file,
             &self.store_cert_file,
@@ -85,7 +85,9 @@ impl StoreArgs {
         }
 
         // Record the faults of all files before returning for any of them.
-        let trust = ca.map_or(Ok(Trust::System), |file| Trust::following(file, |_| None));
+        let trust = ca.map_or(Ok(TlsTrust::System), |file| {
+            TlsTrust::from_file_reloading(file, |_| None)
+        });
         let trust = trust.map_err(|fault| faults.add(format!("STORE_CA_FILE: {fault}")));
         let identity = match (certificate, key) {
             (None, None) => Ok(None),
@@ -99,7 +101,7 @@ impl StoreArgs {
 
         Some(EtcdSettings {
             address: address?,
-            trust: trust.ok()?.for_etcd(),
+            trusted_cas: trust.ok()?.for_etcd(),
             identity: identity.ok()?,
         })
     }
@@ -112,7 +114,7 @@ impl ReplicaArgs {
         &self,
         plain: SocketAddr,
         tls: Option<SocketAddr>,
-        faults: &mut Faults,
+        faults: &mut ConfigurationFaults,
     ) -> Option<ReplicaConfig> {
         let etcd = self.store.read(faults)?;
 
@@ -137,6 +139,9 @@ impl ReplicaArgs {
                 "REPLICA_URL={text:?}: expected https://host:port or http://host:port"
             ));
         }
-        Some(ReplicaConfig { etcd, url: url? })
+        Some(ReplicaConfig {
+            etcd,
+            advertised_url: url?,
+        })
     }
 }

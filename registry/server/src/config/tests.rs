@@ -4,15 +4,15 @@ use axolotl_registry_core::features::scaling::types::LoadTarget;
 
 use super::*;
 
-fn read(flags: &[&str]) -> Result<Config, Faults> {
+fn read(flags: &[&str]) -> Result<Config, ConfigurationFaults> {
     ServeArgs::from_flags(flags)
 }
 
 #[test]
 fn settings_have_their_expected_defaults() {
     let config = read(&[]).unwrap();
-    let rules = &config.rules;
-    assert_eq!(config.listen.port(), 9090);
+    let rules = &config.cluster_rules;
+    assert_eq!(config.listen_address.port(), 9090);
     assert_eq!(
         (
             rules.min_validators,
@@ -24,7 +24,7 @@ fn settings_have_their_expected_defaults() {
     );
     assert_eq!(rules.timings.heartbeat_interval, Duration::from_secs(5));
     assert_eq!(rules.timings.unhealthy_after, Duration::from_secs(15));
-    assert_eq!(config.scale_interval, Duration::from_secs(10));
+    assert_eq!(config.max_reconcile_interval, Duration::from_secs(10));
     assert!(!rules.open_registration);
     assert!(
         config
@@ -34,17 +34,17 @@ fn settings_have_their_expected_defaults() {
     assert_eq!(
         read(&["--genesis-nodes", "7"])
             .unwrap()
-            .rules
+            .cluster_rules
             .default_target_validators,
         7
     );
 }
 
 #[test]
-fn spares_are_bounded_and_come_on_top_of_the_maximum() {
+fn the_number_of_spare_nodes_is_bounded_and_does_not_count_towards_max_nodes() {
     let spares = |count| read(&["--max-nodes", "4", "--spare-nodes", count]);
-    assert_eq!(read(&[]).unwrap().rules.spare_nodes, 0);
-    assert_eq!(spares("16").unwrap().rules.max_live_nodes(), 20);
+    assert_eq!(read(&[]).unwrap().cluster_rules.spare_nodes, 0);
+    assert_eq!(spares("16").unwrap().cluster_rules.max_live_nodes(), 20);
     for wrong in ["17", "two"] {
         let faults = spares(wrong).unwrap_err().to_string();
         assert!(faults.contains("SPARE_NODES="), "{faults}");
@@ -53,7 +53,7 @@ fn spares_are_bounded_and_come_on_top_of_the_maximum() {
 
 #[test]
 fn exposed_plain_http_causes_a_warning_unless_it_is_intended() {
-    let warns = |flags: &[&str]| read(flags).unwrap().rules.exposes_plain_http;
+    let warns = |flags: &[&str]| read(flags).unwrap().cluster_rules.exposes_plain_http;
     assert!(!warns(&[]));
     assert!(!warns(&["--tls-port", "9443"]));
     for address in ["0.0.0.0", "::", "10.0.0.9"] {
@@ -141,14 +141,14 @@ fn nodes_may_be_given_the_urls_of_all_replicas() {
     let list = "https://a:9443,https://b:9443";
     let config = read(&["--node-registry-url", list]).unwrap();
     assert_eq!(config.docker.registry_url(), list);
-    assert_eq!(read(&[]).unwrap().docker.node_registry_url, None);
+    assert_eq!(read(&[]).unwrap().docker.registry_urls_for_nodes, None);
     let faults = read(&["--node-registry-url", "https://a:9443,b:9443"]).unwrap_err();
     let is_named = faults.to_string().contains("\"b:9443\": expected");
     assert!(is_named, "{faults}");
 }
 
 #[test]
-fn several_engines_need_an_address_of_the_registry() {
+fn several_docker_hosts_require_the_registry_url_for_nodes_to_be_set() {
     let engines = [
         "--runtime",
         "docker",
@@ -159,13 +159,21 @@ fn several_engines_need_an_address_of_the_registry() {
     assert!(faults.to_string().contains("NODE_REGISTRY_URL"), "{faults}");
     let url = ["--node-registry-url", "http://10.0.0.9:9090"];
     let config = read(&[&engines[..], &url].concat()).unwrap();
-    let zones: Vec<String> = config.rules.zones.iter().map(ToString::to_string).collect();
+    let zones: Vec<String> = config
+        .cluster_rules
+        .zones
+        .iter()
+        .map(ToString::to_string)
+        .collect();
     assert_eq!(zones, ["a", "b"]);
-    assert_eq!(config.rules.external_genesis_nodes_timeout, Duration::ZERO);
+    assert_eq!(
+        config.cluster_rules.external_genesis_nodes_timeout,
+        Duration::ZERO
+    );
 }
 
 #[test]
-fn numbers_must_be_in_order() {
+fn inconsistent_or_out_of_range_minimum_target_and_maximum_node_counts_are_refused() {
     for flags in [
         ["--min-nodes", "0"],
         ["--min-nodes", "5"],
@@ -179,15 +187,20 @@ fn numbers_must_be_in_order() {
 }
 
 #[test]
-fn observers_have_bounds_and_one_target() {
-    let observers = |flags: &[&str]| read(flags).map(|config| config.rules.observers);
+fn observer_autoscaling_settings_need_valid_bounds_and_at_most_one_load_target() {
+    let observers = |flags: &[&str]| read(flags).map(|config| config.cluster_rules.observers);
     let rules = observers(&["--max-observers", "6", "--observer-target-rps", "200"]).unwrap();
     let target = Some(LoadTarget::ReadsPerSecond(200));
-    assert_eq!((rules.min, rules.max, rules.target), (0, 6, target));
-    let rules = observers(&["--min-observers", "1", "--observer-target-cpu", "50"]).unwrap();
-    assert_eq!(rules.target, Some(LoadTarget::CpuPercent(50)));
     assert_eq!(
-        observers(&["--observer-target-rps", ""]).unwrap().target,
+        (rules.min_observers, rules.max_observers, rules.load_target),
+        (0, 6, target)
+    );
+    let rules = observers(&["--min-observers", "1", "--observer-target-cpu", "50"]).unwrap();
+    assert_eq!(rules.load_target, Some(LoadTarget::CpuPercent(50)));
+    assert_eq!(
+        observers(&["--observer-target-rps", ""])
+            .unwrap()
+            .load_target,
         None
     );
     let wrong: [&[&str]; 5] = [
@@ -209,7 +222,7 @@ fn observers_have_bounds_and_one_target() {
 
 #[test]
 fn limits_of_nodes_are_read_with_their_units() {
-    let limits = |flags: &[&str]| read(flags).map(|config| config.limits);
+    let limits = |flags: &[&str]| read(flags).map(|config| config.node_limits);
     let none = NodeLimits {
         disk_forecast_window: Duration::from_secs(6 * 3_600),
         ..NodeLimits::default()

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use axolotl_settings::{
-    marks::{Chart, Security, Unused},
+    marks::{HelmValueMark, SecurityMark, UnusedByLauncherMark},
     value,
 };
 use clap::{ArgAction, Args};
@@ -14,7 +14,7 @@ pub struct TlsArgs {
     /// TLS port of the API, for nodes and operators on other machines, such as 9443. Join tokens pin its CA. If unset,
     /// TLS is off.
     #[arg(long, env = "TLS_PORT", value_name = "PORT")]
-    #[arg(value_parser = value::port(), add = Security, add = Unused::LISTENER, add = Chart(""))]
+    #[arg(value_parser = value::port(), add = SecurityMark, add = UnusedByLauncherMark::LISTENER, add = HelmValueMark(""))]
     pub tls_port: Option<u16>,
     /// Address to listen on with TLS.
     #[arg(
@@ -23,12 +23,12 @@ pub struct TlsArgs {
         default_value = "0.0.0.0",
         value_name = "ADDR"
     )]
-    #[arg(value_parser = value::ip(), add = Security, add = Unused::LISTENER)]
+    #[arg(value_parser = value::ip(), add = SecurityMark, add = UnusedByLauncherMark::LISTENER)]
     pub tls_bind_addr: IpAddr,
     /// Whether plain HTTP from other machines is intended, if BIND_ADDR permits it: true or false. Unless true,
     /// `/status` shows a warning.
     #[arg(long, env = "INSECURE_HTTP", default_value = "false", value_name = "BOOL", action = ArgAction::Set)]
-    #[arg(value_parser = value::boolean(), add = Unused::LISTENER, add = Chart(""))]
+    #[arg(value_parser = value::boolean(), add = UnusedByLauncherMark::LISTENER, add = HelmValueMark(""))]
     pub insecure_http: bool,
 }
 

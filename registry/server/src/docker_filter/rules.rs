@@ -12,7 +12,7 @@ use crate::config::is_name;
 
 /// What a call needs before it passes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Requirement<'a> {
+pub(super) enum DockerCallRequirement<'a> {
     /// Nothing: the call only reads what a registry must see.
     Nothing,
     /// The container belongs to the network.
@@ -20,12 +20,12 @@ pub(super) enum Requirement<'a> {
     /// The volume belongs to the network.
     OwnVolume(&'a str),
     /// The body of a `create` call asks for no more than nodes need.
-    Body(ObjectKind),
+    Body(DockerObjectKind),
 }
 
 /// The kind of object that a call creates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum ObjectKind {
+pub(super) enum DockerObjectKind {
     /// A container.
     Container,
     /// A volume.
@@ -36,7 +36,7 @@ pub(super) enum ObjectKind {
 
 /// Why a call does not pass.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Denied {
+pub(super) enum DockerCallDenial {
     /// A registry makes no such call.
     #[error("docker-filter: a registry does not need {call}")]
     Call { call: String },
@@ -49,8 +49,11 @@ pub(super) enum Denied {
 }
 
 /// Returns the condition under which a call passes, or denies a call that no registry makes.
-pub(super) fn requirement<'a>(method: &Method, path: &'a str) -> Result<Requirement<'a>, Denied> {
-    let denied = || Denied::Call {
+pub(super) fn requirement<'a>(
+    method: &Method,
+    path: &'a str,
+) -> Result<DockerCallRequirement<'a>, DockerCallDenial> {
+    let denied = || DockerCallDenial::Call {
         call: format!("{method} {path:?}"),
     };
 
@@ -81,15 +84,17 @@ pub(super) fn requirement<'a>(method: &Method, path: &'a str) -> Result<Requirem
         | ("GET", ["version" | "events" | "volumes"])
         | ("GET", ["containers", "json"])
         | ("GET", ["images", .., "json"])
-        | ("GET", ["networks" | "volumes", _]) => Requirement::Nothing,
+        | ("GET", ["networks" | "volumes", _]) => DockerCallRequirement::Nothing,
         ("GET", ["containers", _, "json"])
         | ("POST", ["containers", _, "start" | "stop" | "kill" | "rename"])
         | ("PUT", ["containers", _, "archive"])
-        | ("DELETE", ["containers", _]) => Requirement::OwnContainer(name),
-        ("DELETE", ["volumes", _]) => Requirement::OwnVolume(name),
-        ("POST", ["containers", "create"]) => Requirement::Body(ObjectKind::Container),
-        ("POST", ["volumes", "create"]) => Requirement::Body(ObjectKind::Volume),
-        ("POST", ["networks", "create"]) => Requirement::Body(ObjectKind::Network),
+        | ("DELETE", ["containers", _]) => DockerCallRequirement::OwnContainer(name),
+        ("DELETE", ["volumes", _]) => DockerCallRequirement::OwnVolume(name),
+        ("POST", ["containers", "create"]) => {
+            DockerCallRequirement::Body(DockerObjectKind::Container)
+        }
+        ("POST", ["volumes", "create"]) => DockerCallRequirement::Body(DockerObjectKind::Volume),
+        ("POST", ["networks", "create"]) => DockerCallRequirement::Body(DockerObjectKind::Network),
         _ => return Err(denied()),
     })
 }
@@ -180,12 +185,12 @@ fn is_disguised(name: &str) -> bool {
 fn check_fields(
     fields: &Map<String, Value>,
     mut is_allowed: impl FnMut(&str, &Value) -> bool,
-) -> Result<(), Denied> {
+) -> Result<(), DockerCallDenial> {
     let wrong = fields
         .iter()
         .find(|(name, value)| is_disguised(name) || !(is_empty(value) || is_allowed(name, value)));
     wrong.map_or(Ok(()), |(name, _)| {
-        Err(Denied::Field {
+        Err(DockerCallDenial::Field {
             field: name.clone(),
         })
     })
@@ -198,18 +203,21 @@ fn is_object_of(value: &Value, is_allowed: impl FnMut(&str, &Value) -> bool) -> 
         .is_some_and(|fields| check_fields(fields, is_allowed).is_ok())
 }
 
-fn check_network_label(labels: Option<&Value>, network: &str) -> Result<(), Denied> {
+fn check_network_label(labels: Option<&Value>, network: &str) -> Result<(), DockerCallDenial> {
     if labels.is_some_and(|labels| labels[NETWORK_LABEL] == network) {
         Ok(())
     } else {
-        Err(Denied::Field {
+        Err(DockerCallDenial::Field {
             field: format!("Labels.{NETWORK_LABEL}"),
         })
     }
 }
 
 /// Checks a request to create a container. Returns the volumes that the container mounts.
-pub(super) fn container(body: &Map<String, Value>, network: &str) -> Result<Vec<String>, Denied> {
+pub(super) fn container(
+    body: &Map<String, Value>,
+    network: &str,
+) -> Result<Vec<String>, DockerCallDenial> {
     check_network_label(body.get("Labels"), network)?;
 
     let joins_only_own_network = |name: &str, value: &Value| {
@@ -243,7 +251,7 @@ pub(super) fn container(body: &Map<String, Value>, network: &str) -> Result<Vec<
                 .any(|path| path == hidden)
         };
         if paths.is_some_and(|paths| !hides(paths)) {
-            return Err(Denied::Field {
+            return Err(DockerCallDenial::Field {
                 field: field.to_owned(),
             });
         }
@@ -281,7 +289,7 @@ pub(super) fn container(body: &Map<String, Value>, network: &str) -> Result<Vec<
     if volumes.iter().all(|name| is_name(name)) {
         Ok(volumes)
     } else {
-        Err(Denied::Field {
+        Err(DockerCallDenial::Field {
             field: "Mounts".to_owned(),
         })
     }
@@ -296,7 +304,10 @@ fn is_array_of(value: &Value, is_allowed: impl FnMut(&Value) -> bool) -> bool {
 
 /// Checks a request to create a volume. Driver options are refused, because they can map the volume
 /// to a directory of the host.
-pub(super) fn volume(body: &Map<String, Value>, network: &str) -> Result<Vec<String>, Denied> {
+pub(super) fn volume(
+    body: &Map<String, Value>,
+    network: &str,
+) -> Result<Vec<String>, DockerCallDenial> {
     check_network_label(body.get("Labels"), network)?;
     check_fields(body, |name, value| match name {
         "Driver" => value == "local",
@@ -306,7 +317,10 @@ pub(super) fn volume(body: &Map<String, Value>, network: &str) -> Result<Vec<Str
 }
 
 /// Checks a request to create a network, which must be a bridge named like the registry's network.
-pub(super) fn network(body: &Map<String, Value>, network: &str) -> Result<Vec<String>, Denied> {
+pub(super) fn network(
+    body: &Map<String, Value>,
+    network: &str,
+) -> Result<Vec<String>, DockerCallDenial> {
     check_fields(body, |name, value| match name {
         "Name" => value == network,
         "Driver" => value == "bridge",

@@ -64,9 +64,9 @@ async fn refresh(replica: &Replica, http: &reqwest::Client) -> anyhow::Result<()
     let data_dir = &replica.config.data_dir;
 
     if let Some(id) = store.join_token()? {
-        let key = replica.derived_keys.tokens.clone();
+        let key = replica.derived_keys.token_key.clone();
         let token = key.with_imported(store.imported_join_token()?).token(id);
-        let shared = replica.config.deprecated.join_token_file();
+        let shared = replica.config.deprecated_args.join_token_file();
         join_token::publish(&token, &data_dir.join("join_token"), shared.as_deref())?;
     }
 
@@ -98,7 +98,7 @@ async fn refresh(replica: &Replica, http: &reqwest::Client) -> anyhow::Result<()
 
 /// Sends a GET request with the admin token.
 async fn get(replica: &Replica, http: &reqwest::Client, url: Url) -> anyhow::Result<Response> {
-    let Some(token) = replica.tokens.admin.outgoing() else {
+    let Some(token) = replica.access_tokens.admin.outgoing() else {
         anyhow::bail!("ADMIN_TOKEN_FILE holds no valid token");
     };
     let request = http.get(url).bearer_auth(token.reveal());

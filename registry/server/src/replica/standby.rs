@@ -6,12 +6,12 @@ use anyhow::{Context, ensure};
 use axolotl_registry::{
     etcd::EtcdError,
     http::{
-        operators_router,
-        standby::{self, Forwarder},
+        control_socket_router,
+        standby::{self, StandbyForwarder},
     },
     replica::{
         Leadership,
-        election::{Candidacy, LEASE_TTL, Member, POLL_INTERVAL, Roster},
+        election::{Candidacy, LEASE_TTL, LiveReplica, POLL_INTERVAL, ReplicaRoster},
         secret,
     },
     service::wall_ms,
@@ -20,7 +20,7 @@ use axolotl_registry::{
 use axolotl_registry_core::kernel::failover::{Revision, StoreRollbackWitness};
 use axolotl_service::{
     control_socket,
-    http_client::{self, Trust, is_loopback},
+    http_client::{self, TlsTrust, is_loopback},
 };
 use reqwest::{Url, redirect};
 use tokio::{
@@ -43,7 +43,7 @@ const DUPLICATE_URL_TIMEOUT: Duration = LEASE_TTL.saturating_mul(5);
 /// Returns a client for other replicas.
 pub(super) fn client(replica: &Replica) -> reqwest::Result<reqwest::Client> {
     let ca = replica.derived_keys.ca.hash();
-    http_client::trusting(Trust::Registry(Arc::new(move || Some(ca))))
+    http_client::trusting(TlsTrust::Registry(Arc::new(move || Some(ca))))
         .connect_timeout(CONNECT_TIMEOUT)
         .redirect(redirect::Policy::none())
         .no_proxy()
@@ -58,19 +58,19 @@ pub(super) async fn run(
     stop: &CancellationToken,
 ) -> anyhow::Result<Option<(Candidacy, Revision)>> {
     let http = client(replica)?;
-    let router = standby::router(Forwarder {
+    let router = standby::router(StandbyForwarder {
         http: http.clone(),
         leadership: replica.leadership.subscribe(),
-        halt: replica.halt.subscribe(),
+        halt: replica.chain_halt.subscribe(),
         metrics: replica.metrics.clone(),
-        admin_token: replica.tokens.admin.clone(),
-        read_token: replica.tokens.read.clone(),
-        secret: secret(&replica.derived_keys.tokens),
+        admin_token: replica.access_tokens.admin.clone(),
+        read_token: replica.access_tokens.read.clone(),
+        replica_secret: secret(&replica.derived_keys.token_key),
     });
 
     let mut tasks = JoinSet::new();
     let closing = CancellationToken::new();
-    let control_router = operators_router(&replica.tokens.admin, router.clone());
+    let control_router = control_socket_router(&replica.access_tokens.admin, router.clone());
     tasks.spawn(control_socket::serve(
         replica.config.data_dir.clone(),
         control_router,
@@ -85,10 +85,10 @@ pub(super) async fn run(
         changes.subscribe(),
     ));
 
-    let mut standby = Standby {
+    let mut standby = StandbyReplica {
         replica,
         candidacy: None,
-        vacant_since: None,
+        leaderless_since: None,
         duplicate_url_since: None,
         min_campaign_delay,
         is_store_checked: false,
@@ -105,11 +105,11 @@ pub(super) async fn run(
     elected.transpose()
 }
 
-struct Standby<'a> {
+struct StandbyReplica<'a> {
     replica: &'a Replica,
     candidacy: Option<Candidacy>,
     /// Since when this replica has seen no leader.
-    vacant_since: Option<Instant>,
+    leaderless_since: Option<Instant>,
     /// Since when the leader has had this replica's URL, in every poll.
     duplicate_url_since: Option<Instant>,
     /// How long the leader key must be vacant before this replica campaigns, at least.
@@ -120,7 +120,7 @@ struct Standby<'a> {
     store_change_count: watch::Sender<u64>,
 }
 
-impl Standby<'_> {
+impl StandbyReplica<'_> {
     async fn await_election(&mut self) -> anyhow::Result<(Candidacy, Revision)> {
         loop {
             match self.poll().await {
@@ -141,7 +141,7 @@ impl Standby<'_> {
     }
 
     fn has_seen_store(&self) -> bool {
-        self.replica.witness.get() != StoreRollbackWitness::default()
+        self.replica.witness_file.get() != StoreRollbackWitness::default()
     }
 
     /// Reads the state of the election, renews the candidacy, and campaigns if the leader key has
@@ -149,8 +149,8 @@ impl Standby<'_> {
     async fn poll(&mut self) -> anyhow::Result<Option<(Candidacy, Revision)>> {
         let replica = self.replica;
         let asked_ms = wall_ms();
-        let roster = Roster::read(&replica.etcd).await?;
-        roster.head.check(&replica.etcd)?;
+        let roster = ReplicaRoster::read(&replica.etcd).await?;
+        roster.store_head.check(&replica.etcd)?;
         if !self.is_store_checked {
             // Check the store before the witness records it as this chain's store.
             replica.check_store(&Store::shared(SharedTables::load(&replica.etcd).await?))?;
@@ -159,7 +159,7 @@ impl Standby<'_> {
 
         // Observe the store before announcing this replica: the write with which the active replica
         // answers the announcement must come after the observation.
-        replica.witness.observe(roster.position, asked_ms)?;
+        replica.witness_file.observe(roster.position, asked_ms)?;
 
         let own_lease = self.candidacy.as_ref().map(Candidacy::lease);
         let other_leader = roster
@@ -177,7 +177,7 @@ impl Standby<'_> {
         let mut leadership = Leadership::Vacant;
         if let Some(leader) = &other_leader {
             leadership = self.follow(leader)?;
-            let seen = roster.head.changes;
+            let seen = roster.store_head.changes;
             self.store_change_count
                 .send_if_modified(|known| std::mem::replace(known, seen) != seen);
         }
@@ -188,14 +188,14 @@ impl Standby<'_> {
         };
         self.candidacy = Some(candidacy.clone());
 
-        self.vacant_since = other_leader
+        self.leaderless_since = other_leader
             .is_none()
-            .then(|| self.vacant_since.unwrap_or_else(Instant::now));
+            .then(|| self.leaderless_since.unwrap_or_else(Instant::now));
         let delay = self
             .min_campaign_delay
-            .max(replica.witness.get().campaign_delay());
+            .max(replica.witness_file.get().campaign_delay());
         let may_campaign = self
-            .vacant_since
+            .leaderless_since
             .is_some_and(|since| since.elapsed() >= delay);
         let mut elected = None;
         if may_campaign {
@@ -210,7 +210,7 @@ impl Standby<'_> {
 
     /// Checks that this replica could take the active one's place. Returns the leadership, which
     /// says where calls are forwarded.
-    fn follow(&mut self, leader: &Member) -> anyhow::Result<Leadership> {
+    fn follow(&mut self, leader: &LiveReplica) -> anyhow::Result<Leadership> {
         let own = &self.replica.announcement;
         let other = &leader.announcement;
 
@@ -227,7 +227,7 @@ impl Standby<'_> {
         }
 
         let url = Url::parse(&other.url).context("the REPLICA_URL of the active replica")?;
-        let following = Leadership::Other(url.clone(), leader.since);
+        let following = Leadership::Other(url.clone(), leader.created_at_revision);
         if *self.replica.leadership.borrow() == following {
             return Ok(following);
         }
@@ -248,7 +248,7 @@ impl Standby<'_> {
             tokio::spawn(check_tokens(
                 client(self.replica)?,
                 url,
-                self.replica.tokens.clone(),
+                self.replica.access_tokens.clone(),
             ));
         }
         Ok(following)

@@ -8,12 +8,12 @@ use axolotl_registry::{
     etcd::{self, LeaseId},
     replica::{
         Leadership,
-        election::{Candidacy, LEASE_TTL, Member, POLL_INTERVAL, Roster},
+        election::{Candidacy, LEASE_TTL, LiveReplica, POLL_INTERVAL, ReplicaRoster},
     },
     service::{Registry, ServiceError, wall_ms},
     store::{
         Store, StoreError,
-        shared::{SharedTables, Writer},
+        shared::{EtcdTermWriter, SharedTables},
     },
 };
 use axolotl_registry_core::{
@@ -59,12 +59,12 @@ pub(super) async fn run(
     let members = watch::Sender::new(Vec::new());
     let last_input_at = watch::Sender::new(Instant::now());
     let etcd_probe = watch::Sender::new((Instant::now(), Vec::new()));
-    let term = Term {
+    let term = ActiveReplicaTerm {
         etcd_probe: etcd_probe.subscribe(),
         replica: Arc::clone(replica),
-        lease: candidacy.lease(),
-        ended: ended.clone(),
-        stop: stop.clone(),
+        lease_id: candidacy.lease(),
+        term_ended: ended.clone(),
+        shutdown: stop.clone(),
         replicas: members.subscribe(),
         last_input_at: last_input_at.clone(),
     };
@@ -98,17 +98,19 @@ async fn hold_lease(
     replica: &Replica,
     candidacy: &Candidacy,
     since: Revision,
-    members: &watch::Sender<Vec<Member>>,
+    members: &watch::Sender<Vec<LiveReplica>>,
     last_input_at: &watch::Sender<Instant>,
 ) -> &'static str {
-    let is_own = |leader: &Member| (leader.since, leader.lease) == (since, candidacy.lease());
+    let is_own = |leader: &LiveReplica| {
+        (leader.created_at_revision, leader.lease) == (since, candidacy.lease())
+    };
     let mut deadline = Instant::now() + STEP_DOWN_AFTER;
 
     loop {
         let sent_at = Instant::now();
         let renewal = async {
             let is_renewed = candidacy.renew().await?;
-            Ok::<_, StoreError>((is_renewed, Roster::read(&replica.etcd).await?))
+            Ok::<_, StoreError>((is_renewed, ReplicaRoster::read(&replica.etcd).await?))
         };
         match timeout_at(deadline, renewal).await {
             Err(_) => return "its lease was not renewed in time",
@@ -151,24 +153,24 @@ async fn probe_store(replica: &Replica, members: &watch::Sender<StoreProbe>) -> 
     }
 }
 
-struct Term {
+struct ActiveReplicaTerm {
     replica: Arc<Replica>,
-    lease: LeaseId,
-    ended: CancellationToken,
-    stop: CancellationToken,
-    replicas: watch::Receiver<Vec<Member>>,
+    lease_id: LeaseId,
+    term_ended: CancellationToken,
+    shutdown: CancellationToken,
+    replicas: watch::Receiver<Vec<LiveReplica>>,
     etcd_probe: watch::Receiver<StoreProbe>,
     /// When the registry last took an input.
     last_input_at: watch::Sender<Instant>,
 }
 
-impl Term {
+impl ActiveReplicaTerm {
     /// Runs the registry on a separate Tokio runtime, so that none of its tasks outlives the term.
     async fn serve(self, since: Revision) -> anyhow::Result<()> {
         let replica = &self.replica;
         let asked_ms = wall_ms();
         let loading = self
-            .ended
+            .term_ended
             .run_until_cancelled(SharedTables::load(&replica.etcd));
         let Some(tables) = loading.await else {
             return Ok(());
@@ -176,24 +178,24 @@ impl Term {
         // A failure of etcd ends only the term, not the replica.
         let tables = tables.inspect_err(|error| {
             if matches!(error, StoreError::Etcd(_)) {
-                self.ended.cancel();
+                self.term_ended.cancel();
             }
         })?;
-        replica.witness.observe(tables.position(), asked_ms)?;
+        replica.witness_file.observe(tables.position(), asked_ms)?;
 
-        let store = Store::shared(tables.written_by(Writer {
-            since,
-            lease: self.lease,
-            ended: self.ended.clone(),
-            witness: Some(replica.witness.clone()),
-            runtime: Handle::current(),
+        let store = Store::shared(tables.written_by(EtcdTermWriter {
+            term_start_revision: since,
+            lease: self.lease_id,
+            term_ended: self.term_ended.clone(),
+            witness: Some(replica.witness_file.clone()),
+            tokio_runtime: Handle::current(),
         }));
         replica.check_store(&store)?;
         replica.publish(Leadership::Own);
 
         spawn_blocking(move || {
             let runtime = process::runtime()?;
-            let outcome = runtime.block_on(self.ended.run_until_cancelled(self.run_on(store)));
+            let outcome = runtime.block_on(self.term_ended.run_until_cancelled(self.run_on(store)));
             runtime.shutdown_timeout(END_TIMEOUT);
             outcome.unwrap_or(Ok(()))
         })
@@ -201,11 +203,11 @@ impl Term {
     }
 
     async fn run_on(&self, mut store: Store) -> anyhow::Result<()> {
-        store.drop_unwitnessed(&self.replica.witness.get())?;
+        store.drop_unwitnessed(&self.replica.witness_file.get())?;
         let app = App::start_on(
             self.replica.config.clone(),
             store,
-            self.replica.tokens.clone(),
+            self.replica.access_tokens.clone(),
         )
         .await?;
         let registry = app.registry().clone();
@@ -217,7 +219,7 @@ impl Term {
             std::future::pending().await
         };
         tokio::select! {
-            outcome = app.run_until(self.stop.cancelled()) => outcome,
+            outcome = app.run_until(self.shutdown.cancelled()) => outcome,
             never = reporting => never,
         }
     }
@@ -238,7 +240,7 @@ impl Term {
 
             let statuses = members.iter().map(|member| ReplicaStatus {
                 url: member.announcement.url.clone(),
-                active: member.lease == self.lease,
+                active: member.lease == self.lease_id,
             });
             let (probed, etcd_members) = self.etcd_probe.borrow().clone();
             let control = ControlPlane {

@@ -7,7 +7,7 @@ use axolotl_common::{
         Notice, ObserverStatus, Role, SpareStatus, VotingFaultCode,
     },
 };
-use axolotl_registry_core::Warning;
+use axolotl_registry_core::OperatorWarning;
 
 use super::*;
 
@@ -143,7 +143,7 @@ fn watch(
 }
 
 #[test]
-fn a_condition_is_one_alert_until_it_is_over() {
+fn a_lasting_problem_fires_its_alert_once_and_resolves_it_once_even_if_it_flickers() {
     use AlertStatus::{Firing, Resolved};
     let mut book = AlertBook::new(Severity::Warning);
     assert_eq!(watch(&mut book, 0..10, 0), []);
@@ -159,7 +159,7 @@ fn a_condition_is_one_alert_until_it_is_over() {
 }
 
 #[test]
-fn an_alert_of_an_earlier_process_is_not_repeated_and_is_resolved() {
+fn an_alert_sent_before_a_registry_restart_is_not_repeated_and_is_later_resolved() {
     let mut book = AlertBook::new(Severity::Warning);
     book.resume(alerts_of(&status(1)).into_iter(), Now::from_secs(15));
     // A new process takes that long to find out that the node is still down.
@@ -178,7 +178,7 @@ fn a_routine_replacement_pages_nobody() {
 }
 
 #[test]
-fn a_start_is_no_alert() {
+fn nodes_that_are_briefly_down_at_startup_raise_no_alert() {
     let mut book = AlertBook::new(Severity::Warning);
     assert_eq!(watch(&mut book, 0..15, 4), []);
     assert_eq!(watch(&mut book, 15..60, 0), []);
@@ -198,7 +198,7 @@ fn a_failed_delivery_causes_no_further_alert() {
     let mut book = AlertBook::new(Severity::Info);
     let mut status = status(0);
     let cause = "status 500".to_owned();
-    let warning = Warning::AlertsUndelivered { cause };
+    let warning = OperatorWarning::AlertsUndelivered { cause };
     status.warnings.push(Notice::from(&warning));
     for second in 0..60 {
         assert_eq!(book.compare(Duration::from_secs(second), &status), []);
@@ -227,7 +227,7 @@ fn a_zone_that_fails_as_a_whole_is_one_alert() {
 }
 
 #[test]
-fn a_validator_that_lies_is_critical() {
+fn an_equivocating_validator_raises_a_critical_alert() {
     let mut status = status(0);
     let liar = status.nodes.get_mut(&NodeId::numbered(2)).unwrap();
     liar.voting_fault = Some(NodeVotingFault {
@@ -243,7 +243,7 @@ fn a_validator_that_lies_is_critical() {
 }
 
 #[test]
-fn an_event_is_not_repeated_at_once() {
+fn a_repeated_event_raises_no_second_alert_within_the_repeat_interval() {
     let event = |kind, code: &str| Event {
         id: 1,
         time: String::new(),
@@ -292,7 +292,7 @@ fn maintenance_suppresses_alerts_only_for_its_own_nodes() {
 }
 
 #[test]
-fn a_halt_is_one_alert_and_its_end_another() {
+fn a_chain_halt_sends_one_alert_when_it_starts_and_one_when_blocks_resume() {
     let (mut book, mut halted) = (AlertBook::new(Severity::Warning), status(0));
     halted.healing_readiness.chain_halt = Some(Box::new(ChainHalt {
         last_block_height: Height(7),
@@ -317,7 +317,7 @@ fn a_halt_is_one_alert_and_its_end_another() {
 }
 
 #[test]
-fn a_full_disk_is_sent_at_once() {
+fn the_alert_for_a_nearly_full_disk_is_sent_without_delay() {
     let mut status = status(0);
     status
         .warnings

@@ -7,7 +7,7 @@ use tokio::{net::TcpListener, sync::Mutex, time::timeout};
 use super::*;
 use crate::alerts::{
     book::{AlertStatus, Severity},
-    message::Format,
+    message::AlertFormat,
 };
 
 /// Longest time for everything.
@@ -57,12 +57,12 @@ async fn sent(answers: &[StatusCode], alerts: Vec<Alert>) -> Vec<Value> {
 
     let secret = "a-secret-of-the-test".parse().unwrap();
     let settings = AlertSettings {
-        url: url.parse().unwrap(),
-        secret: Some(secret),
-        trust: Default::default(),
+        webhook_url: url.parse().unwrap(),
+        signing_secret: Some(secret),
+        trusted_cas: Default::default(),
         proxy: None,
-        format: Format::Json,
-        least: Severity::Info,
+        format: AlertFormat::Json,
+        min_severity: Severity::Info,
         timer_divisor: 1,
     };
     let (queue, queued) = mpsc::channel(8);
@@ -71,7 +71,7 @@ async fn sent(answers: &[StatusCode], alerts: Vec<Alert>) -> Vec<Value> {
     }
     // The sender ends once nothing waits.
     drop(queue);
-    let (sender, metrics) = (Sender::new(settings.clone()).unwrap(), Metrics::new());
+    let (sender, metrics) = (AlertSender::new(settings.clone()).unwrap(), Metrics::new());
     timeout(DEADLINE, sender.run(queued, &metrics))
         .await
         .unwrap();
@@ -79,7 +79,7 @@ async fn sent(answers: &[StatusCode], alerts: Vec<Alert>) -> Vec<Value> {
 
     let mut bodies = Vec::new();
     while let Ok((headers, body)) = seen.try_recv() {
-        let secret = settings.secret.as_ref().unwrap();
+        let secret = settings.signing_secret.as_ref().unwrap();
         let signature = headers[SIGNATURE_HEADER].to_str().unwrap();
         assert_eq!(signature, message::signature(secret, &body));
         bodies.push(serde_json::from_slice(&body).unwrap());
@@ -112,7 +112,7 @@ async fn an_alert_is_retried_until_accepted_without_delaying_others() {
 }
 
 #[tokio::test]
-async fn the_most_severe_goes_first_and_only_the_newest_state_is_sent() {
+async fn the_most_severe_alert_is_sent_first_and_only_the_newest_state_of_each_alert_is_sent() {
     let alerts = vec![
         alert("node_failed", AlertStatus::Firing, Severity::Warning),
         alert("node_failed", AlertStatus::Event, Severity::Warning),
@@ -131,14 +131,14 @@ async fn the_most_severe_goes_first_and_only_the_newest_state_is_sent() {
 }
 
 #[tokio::test]
-async fn the_least_severe_is_dropped_when_too_many_wait() {
-    let sender = Sender::new(AlertSettings {
-        url: "http://127.0.0.1:1/".parse().unwrap(),
-        secret: None,
-        trust: Default::default(),
+async fn the_oldest_of_the_least_severe_alerts_is_dropped_when_the_queue_is_full() {
+    let sender = AlertSender::new(AlertSettings {
+        webhook_url: "http://127.0.0.1:1/".parse().unwrap(),
+        signing_secret: None,
+        trusted_cas: Default::default(),
         proxy: None,
-        format: Format::Json,
-        least: Severity::Info,
+        format: AlertFormat::Json,
+        min_severity: Severity::Info,
         timer_divisor: 1,
     });
     let (sender, metrics, mut waiting) = (sender.unwrap(), Metrics::new(), Vec::new());
@@ -154,20 +154,20 @@ async fn the_least_severe_is_dropped_when_too_many_wait() {
 }
 
 #[tokio::test]
-async fn an_error_does_not_show_the_address() {
+async fn a_delivery_error_does_not_reveal_the_secret_webhook_url() {
     // A port that was free a moment ago: nobody answers there.
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     drop(listener);
-    let sender = Sender::new(AlertSettings {
-        url: format!("http://{address}/services/T0/SECRET")
+    let sender = AlertSender::new(AlertSettings {
+        webhook_url: format!("http://{address}/services/T0/SECRET")
             .parse()
             .unwrap(),
-        secret: None,
-        trust: Default::default(),
+        signing_secret: None,
+        trusted_cas: Default::default(),
         proxy: None,
-        format: Format::Slack,
-        least: Severity::Info,
+        format: AlertFormat::Slack,
+        min_severity: Severity::Info,
         timer_divisor: 1,
     });
     let error = sender.unwrap().post(Vec::new()).await.unwrap_err();

@@ -1,8 +1,8 @@
 use super::*;
 
 #[test]
-fn an_answer_larger_than_the_budget_takes_all_of_it() {
-    let admission = Admission::new();
+fn a_response_above_the_memory_budget_is_served_and_blocks_other_large_ones_until_it_ends() {
+    let admission = RequestAdmission::new();
     let status = |response: &Response| response.status().as_u16();
     let count = |bytes: usize| {
         let response = Response::new(Body::from(vec![0u8; bytes]));

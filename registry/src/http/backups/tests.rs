@@ -14,7 +14,7 @@ async fn a_node_is_asked_at_its_next_address_if_one_does_not_answer() {
     let alive = format!("http://{}", listener.local_addr().unwrap());
     let router: Router = Router::new().route(SNAPSHOT_PATH, get(|| async { "the chain" }));
     let server = tokio::spawn(async move { axum::serve(listener, router).await });
-    let access = BackupAccess::new(BackupConfig::default());
+    let access = BackupHandlerState::new(BackupConfig::default());
     let ticket = SnapshotReadTicket {
         genesis_hash: Hash([7; 32]),
         readable_node_key: KeyPair::from_seed(&[1; 32]).public(),
@@ -26,19 +26,21 @@ async fn a_node_is_asked_at_its_next_address_if_one_does_not_answer() {
     };
 
     let urls = [dead.clone(), alive.clone()];
-    let response = ask(&access, &urls, Export::Chain, &ticket).await.unwrap();
+    let response = ask(&access, &urls, NodeExportKind::Chain, &ticket)
+        .await
+        .unwrap();
     assert_eq!(response.text().await.unwrap(), "the chain");
-    let old = ask(&access, &urls, Export::Blocks(1), &ticket).await;
+    let old = ask(&access, &urls, NodeExportKind::Blocks(1), &ticket).await;
     let text = old.unwrap_err().to_string();
     assert!(text.contains("has no continuous backup"), "{text}");
 
     let urls = [dead, format!("{alive}/older-release")];
-    let text = ask(&access, &urls, Export::Chain, &ticket)
+    let text = ask(&access, &urls, NodeExportKind::Chain, &ticket)
         .await
         .unwrap_err()
         .to_string();
     assert!(text.contains("has no online backups"), "{text}");
-    let text = ask(&access, &urls[..1], Export::Chain, &ticket)
+    let text = ask(&access, &urls[..1], NodeExportKind::Chain, &ticket)
         .await
         .unwrap_err()
         .to_string();

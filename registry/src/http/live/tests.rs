@@ -1,8 +1,8 @@
 use super::*;
 
-fn snapshot(events: impl IntoIterator<Item = u64>) -> EncodedSnapshot {
+fn snapshot(events: impl IntoIterator<Item = u64>) -> LiveFeedSnapshot {
     let events = events.into_iter();
-    EncodedSnapshot {
+    LiveFeedSnapshot {
         events: events.map(|id| (id, id.to_string().into())).collect(),
         leader_event_ids: VecDeque::new(),
         status: "status".into(),
@@ -10,7 +10,7 @@ fn snapshot(events: impl IntoIterator<Item = u64>) -> EncodedSnapshot {
 }
 
 #[test]
-fn a_reader_receives_the_events_that_it_lacks_and_the_status() {
+fn a_new_subscriber_receives_the_events_that_it_missed_and_then_the_status() {
     let snapshot = snapshot([3, 4, 7]);
     let table: [(u64, &[&str]); 4] = [
         (0, &["3", "4", "7", "status"]),
@@ -26,7 +26,7 @@ fn a_reader_receives_the_events_that_it_lacks_and_the_status() {
 
 #[test]
 fn readers_beyond_the_limit_are_refused() {
-    let live = Live::new();
+    let live = LiveFeed::new();
     let places: Vec<_> = (0..MAX_READERS)
         .map(|_| live.admit_reader().unwrap())
         .collect();
@@ -37,13 +37,13 @@ fn readers_beyond_the_limit_are_refused() {
 
 #[tokio::test]
 async fn a_reader_that_is_too_far_behind_is_cut_off() {
-    let live = Live::new();
+    let live = LiveFeed::new();
     let reader = || LiveSubscription {
         initial_messages: VecDeque::from([Bytes::from("first")]),
         changes: live.changes.subscribe(),
         shutdown: CancellationToken::new(),
         _permit: live.admit_reader().unwrap(),
-        _busy: None,
+        _connection_busy_guard: None,
     };
     let (mut prompt, mut slow) = (reader(), reader());
     for reader in [&mut prompt, &mut slow] {

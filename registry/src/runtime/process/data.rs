@@ -21,7 +21,7 @@ pub(super) fn has_chain(data: &Path) -> io::Result<bool> {
 
 /// Returns the pid and start time of the node that runs on a data directory, no matter who started
 /// that node.
-pub(super) fn holder(data: &Path) -> Option<(u32, u64)> {
+pub(super) fn running_node(data: &Path) -> Option<(u32, u64)> {
     let lock = data.join("lock").canonicalize().ok()?;
     let pid: u32 = fs::read_to_string(&lock).ok()?.trim().parse().ok()?;
     let start_time = proc_fs::running(pid)?.starttime;

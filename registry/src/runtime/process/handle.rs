@@ -20,7 +20,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// One process, identified by pid and start time.
 pub struct ProcessHandle {
     pid: Pid,
-    start_time: u64,
+    start_time_ticks: u64,
     pidfd: Option<AsyncFd<OwnedFd>>,
 }
 
@@ -35,7 +35,7 @@ impl ProcessHandle {
         };
         let handle = Self {
             pid,
-            start_time,
+            start_time_ticks: start_time,
             pidfd: open_pidfd(pid).ok(),
         };
 
@@ -78,7 +78,7 @@ impl ProcessHandle {
                 // A zombie counts as alive while it has other threads, because they still hold the
                 // lock on the data directory.
                 let is_dead = matches!(stat.state, 'Z' | 'X') && stat.num_threads <= 1;
-                Ok(stat.starttime == self.start_time && !is_dead)
+                Ok(stat.starttime == self.start_time_ticks && !is_dead)
             }
             Err(ProcError::NotFound(_)) => Ok(false),
             Err(ProcError::Io(error, _)) if Errno::from_io_error(&error) == Some(Errno::SRCH) => {

@@ -6,7 +6,7 @@
 
 use std::{fs, os::unix::fs::MetadataExt, path::Path};
 
-use axolotl_files::{At, FileError, create_private_dir, read_if_there, write_atomic};
+use axolotl_files::{At, FileError, create_private_dir, read_if_exists, write_atomic};
 
 const LEASE_FILE: &str = "lease";
 /// The size limit of the file, far above the size of any lease.
@@ -18,7 +18,7 @@ fn inode_header(dir: &Path) -> Result<String, FileError> {
 
 /// Returns the lease, unless it is missing or was copied from another directory.
 pub(super) fn load(dir: &Path) -> Result<Option<String>, FileError> {
-    let Some(bytes) = read_if_there(&dir.join(LEASE_FILE), MAX_LEASE_BYTES)? else {
+    let Some(bytes) = read_if_exists(&dir.join(LEASE_FILE), MAX_LEASE_BYTES)? else {
         return Ok(None);
     };
     let content = String::from_utf8_lossy(&bytes);

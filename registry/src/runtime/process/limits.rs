@@ -12,7 +12,7 @@ use axolotl_service::proc_fs;
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 use tokio::process::{Child, Command};
 
-use super::{Inner, ProcessRuntime, Watched};
+use super::{ProcessRuntime, ProcessRuntimeState, WatchedNodeProcess};
 
 /// The interval at which the memory use of children is polled.
 const MEMORY_INTERVAL: Duration = Duration::from_secs(1);
@@ -21,16 +21,16 @@ const MEMORY_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ProcessLimits {
     /// The number of CPU cores.
-    pub cores: Option<usize>,
+    pub cpu_cores: Option<usize>,
     /// Resident memory in bytes.
-    pub memory: Option<u64>,
+    pub memory_bytes: Option<u64>,
 }
 
 impl ProcessLimits {
     /// Spawns a node's process. Nodes with different numbers get different cores, if there are
     /// enough.
     pub(super) fn spawn(&self, command: &mut Command, number: u64) -> io::Result<Child> {
-        let Some(cores) = self.cores else {
+        let Some(cores) = self.cpu_cores else {
             return command.spawn();
         };
 
@@ -66,18 +66,19 @@ fn cores_for_node(available: &CpuSet, cores_per_node: usize, node_number: u64) -
 }
 
 /// Kills children that exceed the memory limit, until the runtime is dropped.
-pub(super) async fn watch_memory(runtime: Weak<Inner>) {
+pub(super) async fn watch_memory(runtime: Weak<ProcessRuntimeState>) {
     let mut tick = tokio::time::interval(MEMORY_INTERVAL);
     loop {
         tick.tick().await;
         let Some(inner) = runtime.upgrade() else {
             return;
         };
-        let Some(limit) = inner.options.limits.memory else {
+        let Some(limit) = inner.options.limits.memory_bytes else {
             return;
         };
 
-        let children: Vec<Watched> = inner.watched.lock().values().cloned().collect();
+        let children: Vec<WatchedNodeProcess> =
+            inner.watched_by_pid.lock().values().cloned().collect();
         for child in children {
             let RuntimeInfo::Process { pid } = child.instance.runtime_info else {
                 continue;
@@ -89,8 +90,8 @@ pub(super) async fn watch_memory(runtime: Weak<Inner>) {
 
             let node = &child.instance.node;
             tracing::warn!(%node, used, limit, "{node} uses more memory than PROCESS_NODE_MEMORY allows: killing it");
-            child.starved.cancel();
-            if let Err(error) = ProcessRuntime::crash(&child.instance) {
+            child.killed_for_memory.cancel();
+            if let Err(error) = ProcessRuntime::send_sigkill(&child.instance) {
                 tracing::warn!(%node, %error, "{node} could not be killed");
             }
         }

@@ -7,19 +7,19 @@ use axolotl_service::log_files;
 use parking_lot::Mutex;
 use tokio::process::{Child, Command};
 
-use crate::runtime::{ReaderSpec, RuntimeFault};
+use crate::runtime::{BlockReaderSpec, RuntimeFault};
 
 /// The readers that this registry process has started. Readers of an earlier process exit by
 /// themselves, because their token is invalid.
 #[derive(Debug, Default)]
-pub(super) struct Readers(Mutex<BTreeMap<NodeId, Child>>);
+pub(super) struct HistoryReaderProcesses(Mutex<BTreeMap<NodeId, Child>>);
 
-impl Readers {
+impl HistoryReaderProcesses {
     /// Starts a reader on a node's data, unless one is running. The reader writes to the node's
     /// log.
     pub(super) fn start(
         &self,
-        spec: &ReaderSpec,
+        spec: &BlockReaderSpec,
         binary: &Path,
         home: &Path,
         registry_url: &str,

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn large_logs_are_moved_aside() {
+fn a_node_log_above_the_size_limit_is_rotated() {
     let dir = tempfile::tempdir().unwrap();
     let logs = dir.path().join("node1/log");
     fs::create_dir_all(&logs).unwrap();

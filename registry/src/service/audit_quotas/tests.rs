@@ -20,7 +20,7 @@ fn entry(id: u64, actor: &str, status: u16, time: SystemTime) -> Event {
 }
 
 #[test]
-fn a_flood_displaces_only_calls_of_its_own_actor_and_kind() {
+fn a_flood_of_calls_evicts_only_audit_entries_of_the_same_caller_and_outcome() {
     let earlier = [
         entry(1, "ann", 202, UNIX_EPOCH),
         entry(2, "ann", 409, UNIX_EPOCH),
@@ -49,7 +49,7 @@ fn a_flood_displaces_only_calls_of_its_own_actor_and_kind() {
 }
 
 #[test]
-fn expired_entries_of_any_actor_leave_two_at_a_time() {
+fn each_new_audit_entry_evicts_up_to_two_expired_entries_of_any_caller() {
     let old = [1, 2, 3].map(|id| entry(id, "ann", 202, UNIX_EPOCH));
     let mut quotas = AuditQuotas::of(&old);
 

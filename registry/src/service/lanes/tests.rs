@@ -20,14 +20,19 @@ async fn enqueue(call: impl Future) {
 }
 
 #[tokio::test]
-async fn cancelled_or_stalled_callers_do_not_block_a_lane() {
-    let (lanes, done) = (Lanes::new(), Arc::new(AtomicUsize::new(0)));
+async fn cancelled_or_stalled_callers_do_not_block_a_request_queue() {
+    let (lanes, done) = (InputLanes::new(), Arc::new(AtomicUsize::new(0)));
     let (release, released) = mpsc::sync_channel(1);
-    enqueue(&mut lanes.run(Lane::Strangers, move || released.recv()).boxed()).await;
+    enqueue(
+        &mut lanes
+            .run(InputLane::Strangers, move || released.recv())
+            .boxed(),
+    )
+    .await;
     let counted = || {
         let done = Arc::clone(&done);
         lanes
-            .run(Lane::Strangers, move || {
+            .run(InputLane::Strangers, move || {
                 done.fetch_add(1, Ordering::Relaxed)
             })
             .boxed()
@@ -37,7 +42,7 @@ async fn cancelled_or_stalled_callers_do_not_block_a_lane() {
     }
     let mut stalled = counted();
     enqueue(&mut stalled).await;
-    for other in [Lane::Trusted, Lane::Readers, Lane::Probes] {
+    for other in [InputLane::Trusted, InputLane::Readers, InputLane::Probes] {
         let served = timeout(DEADLINE, lanes.run(other, || ())).await;
         assert!(served.is_ok(), "{other:?}");
     }

@@ -22,7 +22,7 @@ fn ids(store: &Store, after: u64, limit: usize) -> Vec<u64> {
 }
 
 #[test]
-fn other_events_do_not_displace_audit_entries() {
+fn ordinary_events_do_not_evict_audit_entries_from_the_store() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = Store::open(dir.path()).unwrap();
     for id in 1..=MAX_EVENTS as u64 + 10 {
@@ -40,7 +40,7 @@ fn other_events_do_not_displace_audit_entries() {
 }
 
 #[test]
-fn a_shortened_copy_keeps_the_newest_entries_that_fit() {
+fn a_size_limited_copy_of_the_store_keeps_the_newest_audit_entries_that_fit() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = Store::open(dir.path()).unwrap();
     store.put_event(&event(1)).unwrap();

@@ -44,7 +44,7 @@ fn filled(dir: &Path) -> Store {
 }
 
 #[test]
-fn a_copy_lacks_the_newest_start_only() {
+fn a_restored_store_equals_the_original_except_for_the_record_of_the_latest_registry_run() {
     let dir = tempfile::tempdir().unwrap();
     let (from, to) = (dir.path().join("from"), dir.path().join("to"));
     let store = filled(&from);
@@ -69,7 +69,7 @@ fn reopened(dir: &Path) -> Store {
 }
 
 #[test]
-fn a_copy_replaces_no_store_and_completes_a_half_restored_one() {
+fn a_restore_refuses_to_overwrite_a_store_but_replaces_a_half_restored_one() {
     let dir = tempfile::tempdir().unwrap();
     let (from, to) = (dir.path().join("from"), dir.path().join("to"));
     let store = filled(&from);
@@ -82,9 +82,9 @@ fn a_copy_replaces_no_store_and_completes_a_half_restored_one() {
     assert!(exists, "{error}");
 
     let mut half = Store::open_any(&to).unwrap();
-    let mut batch = Batch::default();
+    let mut batch = StoreWriteBatch::default();
     batch.put_meta("format", &UNFINISHED);
-    batch.put(Table::Nodes, "node9", &"of another copy");
+    batch.put(StoreTable::Nodes, "node9", &"of another copy");
     half.commit(batch).unwrap();
     drop(half);
     once_closed(|| Store::restore(&to, &copy)).unwrap();
@@ -92,7 +92,7 @@ fn a_copy_replaces_no_store_and_completes_a_half_restored_one() {
 }
 
 #[test]
-fn a_copy_of_another_layout_is_refused() {
+fn restoring_a_copy_with_a_newer_format_or_an_unknown_table_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let (from, to) = (dir.path().join("from"), dir.path().join("to"));
     let copy = filled(&from).copy().unwrap();

@@ -22,17 +22,17 @@ fn released() -> TempDir {
     dir
 }
 
-fn set(store: &mut Store, table: Table, label: &str, field: &str, value: &str) {
+fn set(store: &mut Store, table: StoreTable, label: &str, field: &str, value: &str) {
     let record = store.backend.get(table, label.as_bytes()).unwrap();
     let mut record: Value = decode("test", &record.unwrap()).unwrap();
     record[field] = value.into();
-    let mut batch = Batch::default();
+    let mut batch = StoreWriteBatch::default();
     batch.put(table, label, &record);
     store.commit(batch).unwrap();
 }
 
 #[test]
-fn a_migration_that_is_cut_anywhere_loses_nothing() {
+fn a_migration_that_is_interrupted_at_any_point_loses_no_data() {
     let dir = released();
     let log = dir.path().join("db");
     let before = fs::read(&log).unwrap().len();
@@ -70,22 +70,28 @@ fn a_migration_that_is_cut_anywhere_loses_nothing() {
 }
 
 #[test]
-fn operations_in_progress_keep_their_meaning() {
+fn a_migration_preserves_node_drains_and_removals_that_are_in_progress() {
     let dir = released();
     let mut store = Store::open_any(dir.path()).unwrap();
     let removing = "it does not vote, and it was stopped: it was removed by hand";
-    set(&mut store, Table::Nodes, "node1", "leaving", "Drain");
+    set(&mut store, StoreTable::Nodes, "node1", "leaving", "Drain");
     set(
         &mut store,
-        Table::Managed,
+        StoreTable::Managed,
         "node1",
         "stopped",
         "drained by the operator",
     );
-    set(&mut store, Table::Managed, "node2", "removing", removing);
-    set(&mut store, Table::Nodes, "node5", "runs_as", "node2");
-    let mut batch = Batch::default();
-    batch.remove(Table::Managed, "node3");
+    set(
+        &mut store,
+        StoreTable::Managed,
+        "node2",
+        "removing",
+        removing,
+    );
+    set(&mut store, StoreTable::Nodes, "node5", "runs_as", "node2");
+    let mut batch = StoreWriteBatch::default();
+    batch.remove(StoreTable::Managed, "node3");
     store.commit(batch).unwrap();
 
     let stored = store.prepare().unwrap().load().unwrap();
@@ -102,12 +108,15 @@ fn operations_in_progress_keep_their_meaning() {
 }
 
 #[test]
-fn an_unreadable_record_leaves_the_old_format() {
+fn an_unreadable_record_fails_the_migration_and_leaves_the_store_in_the_old_format() {
     let dir = released();
     let mut store = Store::open_any(dir.path()).unwrap();
-    let node = store.backend.get(Table::Nodes, b"node1").unwrap();
-    set(&mut store, Table::Managed, "node5", "number", "five");
+    let node = store.backend.get(StoreTable::Nodes, b"node1").unwrap();
+    set(&mut store, StoreTable::Managed, "node5", "number", "five");
     assert!(matches!(migrate(&mut store), Err(StoreError::Value { .. })));
     assert_eq!(store.get_meta("format").unwrap(), Some(FIRST_FORMAT));
-    assert_eq!(store.backend.get(Table::Nodes, b"node1").unwrap(), node);
+    assert_eq!(
+        store.backend.get(StoreTable::Nodes, b"node1").unwrap(),
+        node
+    );
 }

@@ -82,12 +82,12 @@ fn formed() -> (TempDir, Store) {
 fn rotate(
     store: &mut Store,
     new: &Appointment,
-    installed: &Installed,
+    installed: &InstalledAuthority,
 ) -> Result<bool, RotationError> {
     super::rotate(store, new, installed, &StoreRollbackWitness::default())
 }
 
-fn refusal(store: &mut Store, new: &Appointment, installed: &Installed) -> RotationError {
+fn refusal(store: &mut Store, new: &Appointment, installed: &InstalledAuthority) -> RotationError {
     let writes = store.writes();
     let error = rotate(store, new, installed).unwrap_err();
     assert_eq!(store.writes(), writes, "{error}");
@@ -95,7 +95,7 @@ fn refusal(store: &mut Store, new: &Appointment, installed: &Installed) -> Rotat
 }
 
 #[test]
-fn one_write_changes_key_token_and_lease_and_nothing_else() {
+fn a_key_rotation_changes_only_the_authority_key_join_token_and_lease_in_one_write() {
     let (_dir, mut store) = formed();
     let restored = RecoveryBallotState {
         store_provenance: StoreProvenance::Restored,
@@ -103,7 +103,7 @@ fn one_write_changes_key_token_and_lease_and_nothing_else() {
     };
     store.write(&StoreWrite::BallotState(restored)).unwrap();
     let (before, writes, new) = (store.load().unwrap(), store.writes(), appointment(11, 1));
-    let installed = Installed {
+    let installed = InstalledAuthority {
         key: before.authority_key,
         appointment: None,
     };
@@ -126,7 +126,7 @@ fn one_write_changes_key_token_and_lease_and_nothing_else() {
 }
 
 #[test]
-fn the_lease_stays_only_if_the_witness_has_missed_nothing() {
+fn a_key_rotation_keeps_the_lease_only_if_the_replica_has_missed_no_etcd_write() {
     // A replica watches two writes, and is stopped. A minute later, the command finds the store at `last_write`.
     for (last_write, stays) in [(2, true), (9, false)] {
         let mut witness = StoreRollbackWitness::default();
@@ -139,7 +139,8 @@ fn the_lease_stays_only_if_the_witness_has_missed_nothing() {
             };
             witness.observe(position, at_ms..at_ms).unwrap();
         }
-        let ((_dir, mut store), none, new) = (formed(), Installed::default(), appointment(11, 1));
+        let ((_dir, mut store), none, new) =
+            (formed(), InstalledAuthority::default(), appointment(11, 1));
         let lease = store.lease().unwrap();
         assert!(lease.is_some() && !is_done(&store, &new, &none));
         assert!(super::rotate(&mut store, &new, &none, &witness).unwrap());
@@ -149,8 +150,8 @@ fn the_lease_stays_only_if_the_witness_has_missed_nothing() {
 }
 
 #[test]
-fn only_an_approved_newer_appointment_of_a_new_key_is_accepted() {
-    let ((_dir, mut store), none) = (formed(), Installed::default());
+fn a_key_rotation_needs_an_unused_key_all_required_approvals_and_a_higher_generation() {
+    let ((_dir, mut store), none) = (formed(), InstalledAuthority::default());
     rotate(&mut store, &appointment(11, 1), &none).unwrap();
     rotate(&mut store, &appointment(12, 2), &none).unwrap();
     let mut partial = appointment(13, 3);
@@ -169,7 +170,7 @@ fn only_an_approved_newer_appointment_of_a_new_key_is_accepted() {
             RotationError::UsedKey(_)
         ));
     }
-    let renewed = Installed {
+    let renewed = InstalledAuthority {
         key: None,
         appointment: Some(Box::new(appointment(12, 5))),
     };
@@ -177,7 +178,7 @@ fn only_an_approved_newer_appointment_of_a_new_key_is_accepted() {
         refused(appointment(13, 3), &renewed),
         RotationError::NotNewer(5)
     ));
-    let foreign = Installed {
+    let foreign = InstalledAuthority {
         key: Some(key(77).public()),
         appointment: None,
     };
@@ -188,8 +189,9 @@ fn only_an_approved_newer_appointment_of_a_new_key_is_accepted() {
 }
 
 #[test]
-fn a_pending_record_or_a_recovery_prevents_a_rotation() {
-    let ((_dir, mut store), none, new) = (formed(), Installed::default(), appointment(11, 1));
+fn a_pending_epoch_record_or_a_recovery_prevents_a_key_rotation() {
+    let ((_dir, mut store), none, new) =
+        (formed(), InstalledAuthority::default(), appointment(11, 1));
     let epoch = StoredEpochState {
         in_force: Epoch(0),
         pending: Some(Epoch(1)),

@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    etcd::{KeyValue, Op},
+    etcd::{EtcdOperation, KeyValue},
     store::{
         StoreError,
-        backend::{Batch, Table},
+        backend::{StoreTable, StoreWriteBatch},
     },
 };
 
@@ -23,11 +23,11 @@ const MAX_TRANSACTION_OPS: usize = 120;
 pub(super) type Changes = BTreeMap<String, Option<Vec<u8>>>;
 
 /// Values by table and key.
-pub(super) type Tables = BTreeMap<Table, BTreeMap<Vec<u8>, Vec<u8>>>;
+pub(super) type Tables = BTreeMap<StoreTable, BTreeMap<Vec<u8>, Vec<u8>>>;
 
 /// Returns the path of a chunk. Labels and names stay readable in `etcdctl`; other keys are
 /// hexadecimal after a `#`.
-fn path(table: Table, key: &[u8], chunk: usize) -> String {
+fn path(table: StoreTable, key: &[u8], chunk: usize) -> String {
     let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"_-.".contains(byte);
     let key = if key.iter().all(is_plain) {
         String::from_utf8_lossy(key).into_owned()
@@ -37,7 +37,7 @@ fn path(table: Table, key: &[u8], chunk: usize) -> String {
     format!("{}/{key}/{chunk:04}", table.name())
 }
 
-fn parse(path: &str) -> Option<(Table, Vec<u8>)> {
+fn parse(path: &str) -> Option<(StoreTable, Vec<u8>)> {
     let (table, rest) = path.split_once('/')?;
     let (key, _) = rest.split_once('/')?;
     let key = match key.strip_prefix('#') {
@@ -50,8 +50,8 @@ fn parse(path: &str) -> Option<(Table, Vec<u8>)> {
 /// Returns the chunk changes for a batch. `stored_len` returns the length of a key's current value.
 /// Values are JSON, so they are never empty.
 pub(super) fn changes(
-    batch: &Batch,
-    stored_len: impl Fn(Table, &[u8]) -> Option<usize>,
+    batch: &StoreWriteBatch,
+    stored_len: impl Fn(StoreTable, &[u8]) -> Option<usize>,
 ) -> Changes {
     let mut changes = Changes::new();
     for ((table, key), value) in &batch.0 {
@@ -66,23 +66,23 @@ pub(super) fn changes(
 }
 
 /// Returns the operations that apply changes to the tables.
-pub(super) fn applying(changes: &Changes) -> impl Iterator<Item = Op> {
+pub(super) fn applying(changes: &Changes) -> impl Iterator<Item = EtcdOperation> {
     changes.iter().map(|(path, chunk)| match chunk {
-        Some(chunk) => Op::put(format!("{TABLES}{path}"), chunk.clone()),
-        None => Op::Delete {
+        Some(chunk) => EtcdOperation::put(format!("{TABLES}{path}"), chunk.clone()),
+        None => EtcdOperation::Delete {
             key: format!("{TABLES}{path}"),
         },
     })
 }
 
 /// Returns the operations that write changes to the journal.
-pub(super) fn staging(changes: &Changes) -> impl Iterator<Item = Op> {
+pub(super) fn staging(changes: &Changes) -> impl Iterator<Item = EtcdOperation> {
     changes.iter().map(|(path, chunk)| {
         let value = match chunk {
             Some(chunk) => [b"+", chunk.as_slice()].concat(),
             None => b"-".to_vec(),
         };
-        Op::put(format!("{JOURNAL}{path}"), value)
+        EtcdOperation::put(format!("{JOURNAL}{path}"), value)
     })
 }
 
@@ -93,8 +93,8 @@ pub(super) fn unstage(journal: Vec<KeyValue>) -> Changes {
 }
 
 /// Splits operations into as few transactions as etcd accepts.
-pub(super) fn transactions(ops: impl Iterator<Item = Op>) -> Vec<Vec<Op>> {
-    let mut transactions: Vec<Vec<Op>> = Vec::new();
+pub(super) fn transactions(ops: impl Iterator<Item = EtcdOperation>) -> Vec<Vec<EtcdOperation>> {
+    let mut transactions: Vec<Vec<EtcdOperation>> = Vec::new();
     let mut last_transaction_bytes = 0;
     for op in ops {
         last_transaction_bytes += op.value_len();

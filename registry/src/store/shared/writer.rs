@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{HEAD, Head};
 use crate::{
-    etcd::{Compare, Etcd, LeaseId, Op, Transaction, TransactionResult},
+    etcd::{Etcd, EtcdCondition, EtcdOperation, EtcdTransaction, LeaseId, TransactionResult},
     replica::{election::LEADER, witness::WitnessFile},
     service::wall_ms,
     store::{StoreError, encode},
@@ -19,23 +19,23 @@ use crate::{
 /// Pause before a transaction is sent again, while etcd elects a leader.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The right to write, for as long as the leader key created at `since` exists.
+/// The right to write, for as long as the leader key created at `term_start_revision` exists.
 #[derive(Debug)]
-pub struct Writer {
+pub struct EtcdTermWriter {
     /// The revision at which the term started.
-    pub since: Revision,
+    pub term_start_revision: Revision,
     /// The lease that holds the leader key.
     pub lease: LeaseId,
     /// Cancelled when the term is over. Any failure of a write cancels it.
-    pub ended: CancellationToken,
+    pub term_ended: CancellationToken,
     /// Records each write before it is acknowledged. `None` for the operator's commands.
     pub witness: Option<WitnessFile>,
     /// Runs the calls, so that the synchronous store can be used from any thread but this runtime's
     /// workers.
-    pub runtime: Handle,
+    pub tokio_runtime: Handle,
 }
 
-impl Writer {
+impl EtcdTermWriter {
     /// Commits operations together with the head, unless the term is over. Returns the store's new
     /// position.
     pub(super) fn commit(
@@ -43,29 +43,29 @@ impl Writer {
         etcd: &Etcd,
         last_write: Revision,
         head: Head,
-        mut ops: Vec<Op>,
+        mut ops: Vec<EtcdOperation>,
     ) -> Result<StorePosition, StoreError> {
-        let end_term_on_error = self.ended.clone().drop_guard();
+        let end_term_on_error = self.term_ended.clone().drop_guard();
         let requested_at_ms = wall_ms();
 
         let head = Head {
             after: (self.lease, last_write),
             ..head
         };
-        ops.push(Op::put(HEAD, encode(&head)));
+        ops.push(EtcdOperation::put(HEAD, encode(&head)));
         let result = self.send(etcd, last_write, ops)?;
         let revision = if result.succeeded {
             result.revision
         } else {
             // An earlier attempt that timed out may have been committed, in which case the guards
             // refuse the retry. The stored head shows whether that happened.
-            match Head::read(&result.found.concat())? {
+            match Head::read(&result.read_results.concat())? {
                 (found, revision) if found == head => revision,
                 _ => return Err(StoreError::Deposed),
             }
         };
 
-        let position = head.position(result.cluster, revision);
+        let position = head.position(result.cluster_id, revision);
         if let Some(witness) = &self.witness {
             witness.observe(position, requested_at_ms)?;
         }
@@ -75,7 +75,7 @@ impl Writer {
 
     /// Fails unless a write would be committed now.
     pub(super) fn confirm(&self, etcd: &Etcd, last_write: Revision) -> Result<(), StoreError> {
-        let end_term_on_error = self.ended.clone().drop_guard();
+        let end_term_on_error = self.term_ended.clone().drop_guard();
         if !self.send(etcd, last_write, Vec::new())?.succeeded {
             return Err(StoreError::Deposed);
         }
@@ -89,27 +89,29 @@ impl Writer {
         &self,
         etcd: &Etcd,
         last_write: Revision,
-        ops: Vec<Op>,
+        ops: Vec<EtcdOperation>,
     ) -> Result<TransactionResult, StoreError> {
         let compare = |guard| match guard {
-            EtcdWriteGuard::LeaderKeyCreatedAt(revision) => Compare::CreatedAt(LEADER, revision),
-            EtcdWriteGuard::LeaderLease(lease) => Compare::LeasedBy(LEADER, lease),
-            EtcdWriteGuard::LastWriteAt(revision) => Compare::ModifiedAt(HEAD, revision),
+            EtcdWriteGuard::LeaderKeyCreatedAt(revision) => {
+                EtcdCondition::CreatedAt(LEADER, revision)
+            }
+            EtcdWriteGuard::LeaderLease(lease) => EtcdCondition::LeasedBy(LEADER, lease),
+            EtcdWriteGuard::LastWriteAt(revision) => EtcdCondition::ModifiedAt(HEAD, revision),
         };
         let guards = ReplicaLeadershipPeriod {
-            leader_key_revision: self.since,
+            leader_key_revision: self.term_start_revision,
             lease_id: self.lease,
             last_write_revision: last_write,
         }
         .guards();
-        let transaction = Transaction {
+        let transaction = EtcdTransaction {
             compare: guards.into_iter().map(compare).collect(),
             success: ops,
-            failure: vec![Op::get(HEAD)],
+            failure: vec![EtcdOperation::get(HEAD)],
         };
 
         let etcd = etcd.clone();
-        let ended = self.ended.clone();
+        let ended = self.term_ended.clone();
         let attempts = async move {
             loop {
                 match etcd.transact(&transaction).await {
@@ -120,7 +122,7 @@ impl Writer {
         };
 
         let (sender, receiver) = mpsc::sync_channel(1);
-        self.runtime.spawn(async move {
+        self.tokio_runtime.spawn(async move {
             if let Some(decided) = ended.run_until_cancelled(attempts).await {
                 // Cannot fail, because the receiver waits below.
                 let _ = sender.send(decided);

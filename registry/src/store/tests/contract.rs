@@ -231,9 +231,9 @@ pub(super) fn check(mut open: impl FnMut() -> Store) {
     }
     assert_eq!(refused, 4);
 
-    let (mut batch, full) = (Batch::default(), MAX_EVENTS as u64);
+    let (mut batch, full) = (StoreWriteBatch::default(), MAX_EVENTS as u64);
     for id in 1..full {
-        batch.put(Table::Events, id.to_be_bytes(), &event(id));
+        batch.put(StoreTable::Events, id.to_be_bytes(), &event(id));
     }
     store.commit(batch).unwrap();
     for id in full..=full + 20 {
@@ -266,7 +266,7 @@ fn audit(written: &[u64], removed: &[u64]) -> StoreWrite {
 }
 
 #[test]
-fn sled_keeps_the_contract() {
+fn the_sled_backend_passes_the_shared_store_conformance_checks() {
     let dir = tempfile::tempdir().unwrap();
     check(|| once_closed(|| Store::open(dir.path())).unwrap());
 }

@@ -9,16 +9,16 @@ mod ports;
 
 use std::time::Duration;
 
-use axolotl_service::http_client::Trust;
+use axolotl_service::http_client::TlsTrust;
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 
 use self::members::EtcdCluster;
 use super::*;
 use crate::{
-    etcd::{Etcd, EtcdSettings, Op, Transaction},
+    etcd::{Etcd, EtcdOperation, EtcdSettings, EtcdTransaction},
     replica::election::LEADER,
-    store::shared::Writer,
+    store::shared::EtcdTermWriter,
 };
 
 struct Fixture {
@@ -32,7 +32,7 @@ impl Fixture {
         let cluster = EtcdCluster::start().unwrap();
         let settings = EtcdSettings {
             address: cluster.url("test").parse().unwrap(),
-            trust: Trust::System,
+            trusted_cas: TlsTrust::System,
             identity: None,
         };
         Self {
@@ -42,29 +42,29 @@ impl Fixture {
         }
     }
 
-    fn apply(&self, success: Vec<Op>) -> u64 {
-        let transaction = Transaction {
+    fn apply(&self, success: Vec<EtcdOperation>) -> u64 {
+        let transaction = EtcdTransaction {
             success,
-            ..Transaction::default()
+            ..EtcdTransaction::default()
         };
         let applied = self.runtime.block_on(self.etcd.transact(&transaction));
         applied.unwrap().revision
     }
 
     /// Deposes the leader, and returns the writer of a term that outlasts the test.
-    fn elect(&self) -> Writer {
+    fn elect(&self) -> EtcdTermWriter {
         let lease = self.etcd.grant(Duration::from_secs(3_600));
         let lease = self.runtime.block_on(lease).unwrap();
-        self.apply(vec![Op::Delete {
+        self.apply(vec![EtcdOperation::Delete {
             key: LEADER.to_owned(),
         }]);
         let (key, value) = (LEADER.to_owned(), Vec::new());
-        Writer {
-            since: self.apply(vec![Op::Put { key, value, lease }]),
+        EtcdTermWriter {
+            term_start_revision: self.apply(vec![EtcdOperation::Put { key, value, lease }]),
             lease,
-            ended: CancellationToken::new(),
+            term_ended: CancellationToken::new(),
             witness: None,
-            runtime: self.runtime.handle().clone(),
+            tokio_runtime: self.runtime.handle().clone(),
         }
     }
 
@@ -82,13 +82,13 @@ impl Fixture {
 }
 
 #[test]
-fn etcd_keeps_the_contract() {
+fn the_etcd_backend_passes_the_shared_store_conformance_checks() {
     let fixture = Fixture::start();
     contract::check(|| fixture.open());
 }
 
 #[test]
-fn only_the_newest_term_writes_and_a_large_batch_is_atomic() {
+fn only_the_latest_elected_replica_can_write_to_etcd_and_a_large_batch_is_atomic() {
     let fixture = Fixture::start();
     let mut old = fixture.open();
     old.confirm_writer().unwrap();
@@ -104,9 +104,9 @@ fn only_the_newest_term_writes_and_a_large_batch_is_atomic() {
     // Each round deposes the writer after one more of the batch's transactions.
     let mut outcomes = Vec::new();
     for round in 0..8_u64 {
-        let mut batch = Batch::default();
+        let mut batch = StoreWriteBatch::default();
         for id in 1..=300_u64 {
-            batch.put(Table::Statements, id.to_be_bytes(), &round);
+            batch.put(StoreTable::Statements, id.to_be_bytes(), &round);
         }
         let mut store = fixture.open();
         store.touch().unwrap();
@@ -134,6 +134,6 @@ fn only_the_newest_term_writes_and_a_large_batch_is_atomic() {
 }
 
 fn values(store: &Store) -> Vec<u64> {
-    let values = store.values(Table::Statements, &[]);
+    let values = store.values(StoreTable::Statements, &[]);
     values.map(Result::unwrap).collect()
 }

@@ -36,7 +36,7 @@ fn of_chain(home: &TempDir, name: &str) -> Store {
 }
 
 #[test]
-fn an_interrupted_move_enables_no_second_store_and_is_completed() {
+fn an_interrupted_store_transfer_can_be_resumed_and_never_leaves_two_usable_stores() {
     for (of_source, write) in [(false, 1), (true, 1), (false, 2)] {
         let home = tempfile::tempdir().unwrap();
         let (mut source, mut target) = (of_chain(&home, "source"), empty(&home, "target"));
@@ -46,7 +46,7 @@ fn an_interrupted_move_enables_no_second_store_and_is_completed() {
         assert!(matches!(error, StoreError::Injected(_)), "{error}");
         assert!(target.check_usable().is_err());
 
-        (source.fail_at, target.fail_at) = (None, None);
+        (source.fail_from_write_count, target.fail_from_write_count) = (None, None);
         transfer(&mut source, &mut target).unwrap();
         assert_eq!(target.load().unwrap(), expected);
         assert_eq!(target.lease().unwrap(), None);
@@ -60,7 +60,7 @@ fn an_interrupted_move_enables_no_second_store_and_is_completed() {
 }
 
 #[test]
-fn a_store_returns_with_its_later_writes_and_overwrites_no_other_chain() {
+fn a_store_transferred_back_keeps_its_later_writes_and_never_overwrites_another_chains_store() {
     let home = tempfile::tempdir().unwrap();
     let (mut first, mut away) = (of_chain(&home, "first"), empty(&home, "away"));
     transfer(&mut first, &mut away).unwrap();

@@ -80,22 +80,22 @@ fn build_image() {
 
 pub(crate) fn options(name: &str) -> DockerOptions {
     DockerOptions {
-        host: format!("unix://{SOCKET}"),
-        certificates: None,
+        engine_address: format!("unix://{SOCKET}"),
+        tls_certificate_dir: None,
         machine: None,
         network: format!("{name}net"),
-        image: IMAGE.to_owned(),
-        image_file: std::env::temp_dir().join(format!("{name}image")),
-        tokens: TokenDerivationKey::derive(&KeyPair::from_seed(&[9; 32])),
+        node_image: IMAGE.to_owned(),
+        image_id_file: std::env::temp_dir().join(format!("{name}image")),
+        token_derivation_key: TokenDerivationKey::derive(&KeyPair::from_seed(&[9; 32])),
         name_prefix: name.to_owned(),
         store_id: format!("{name}store"),
         registry_url: "http://registry:9090".to_owned(),
-        p2p_port: ports::reserve_span().unwrap(),
-        rpc_port: ports::reserve_span().unwrap(),
-        memory: 128 << 20,
-        cpus: None,
-        files: Vec::new(),
-        environment: Vec::new(),
+        first_p2p_port: ports::reserve_span().unwrap(),
+        first_rpc_port: ports::reserve_span().unwrap(),
+        memory_limit_bytes: 128 << 20,
+        cpu_limit: None,
+        node_files: Vec::new(),
+        extra_node_environment: Vec::new(),
     }
 }
 
@@ -138,7 +138,7 @@ impl Bench {
         let number = COUNTER.fetch_add(1, Ordering::Relaxed);
         let mut options = options(&format!("axt{}-{number}-", std::process::id()));
         if let Some(proxy) = &proxy {
-            options.host = format!("unix://{}", proxy.socket.display());
+            options.engine_address = format!("unix://{}", proxy.socket.display());
         }
         let (changes, heard) = change_queue();
         let mut bench = Self {
@@ -162,7 +162,7 @@ impl Bench {
             docker_network: bench.network().to_owned(),
         };
         tokio::spawn(async move { docker_filter::run(&args).await.unwrap() });
-        bench.options.host = format!("unix://{}", listen.display());
+        bench.options.engine_address = format!("unix://{}", listen.display());
         bench.restart().await;
         (bench, listen)
     }
@@ -211,7 +211,7 @@ impl Bench {
     /// What a file of a node's volume contains.
     pub(crate) fn file_in(&self, volume: &str, file: &str) -> Vec<u8> {
         let mount = format!("{volume}:/data");
-        let holder = docker(&["create", "-v", &mount, &self.options.image]);
+        let holder = docker(&["create", "-v", &mount, &self.options.node_image]);
         let directory = tempfile::tempdir().unwrap();
         let copy = directory.path().join("copy");
         let from = format!("{holder}:/data/{file}");
@@ -306,8 +306,8 @@ impl Bench {
 
     /// Gives the image a name that only this bench uses.
     pub(crate) async fn own_image(&mut self) {
-        self.options.image = format!("axolotl-node:{}image", self.options.name_prefix);
-        docker(&["tag", IMAGE, &self.options.image]);
+        self.options.node_image = format!("axolotl-node:{}image", self.options.name_prefix);
+        docker(&["tag", IMAGE, &self.options.node_image]);
         self.restart().await;
     }
 
@@ -321,14 +321,21 @@ impl Bench {
         )
         .unwrap();
         let dir = dir.path().display().to_string();
-        docker(&["build", "-q", "--no-cache", "-t", &self.options.image, &dir]);
+        docker(&[
+            "build",
+            "-q",
+            "--no-cache",
+            "-t",
+            &self.options.node_image,
+            &dir,
+        ]);
     }
 }
 
 impl Drop for Bench {
     fn drop(&mut self) {
-        let _ = std::fs::remove_file(&self.options.image_file);
-        let _ = std::fs::remove_file(self.options.image_file.with_extension("pinned"));
+        let _ = std::fs::remove_file(&self.options.image_id_file);
+        let _ = std::fs::remove_file(self.options.image_id_file.with_extension("pinned"));
         let remove = |program: &[&str], ids: String| {
             for id in ids.lines() {
                 let _ = Command::new("docker").args(program).arg(id).output();
@@ -345,8 +352,8 @@ impl Drop for Bench {
             &["volume", "rm"],
             docker(&["volume", "ls", "-q", "--filter", &name]),
         );
-        if self.options.image.contains(&self.options.name_prefix) {
-            remove(&["image", "rm"], self.options.image.clone());
+        if self.options.node_image.contains(&self.options.name_prefix) {
+            remove(&["image", "rm"], self.options.node_image.clone());
         }
         remove(
             &["network", "rm"],

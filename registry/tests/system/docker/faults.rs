@@ -9,14 +9,14 @@ use axolotl_common::registry_api::RuntimeInfo;
 use axolotl_registry::runtime::{
     CrashCause, InstanceExit, Machine, NodeFile, Runtime, RuntimeChange, change_queue,
 };
-use axolotl_registry_docker::{DockerEngines, DockerOptions, DockerRuntime};
+use axolotl_registry_docker::{DockerOptions, DockerRuntime, MultiEngineDockerRuntime};
 use tokio::net::UnixListener;
 
 use super::engine::{Bench, IMAGE, docker, options, spec};
 use crate::support::wait_for;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_name_that_is_taken_is_avoided() {
+async fn a_node_gets_a_longer_container_name_when_the_usual_name_is_taken() {
     let bench = Bench::new().await;
     docker(&["create", "--name", &bench.name("node5"), IMAGE]);
     let instance = bench.runtime.spawn(&spec(5)).await.unwrap();
@@ -41,7 +41,7 @@ async fn a_name_that_is_taken_is_avoided() {
 #[tokio::test(flavor = "multi_thread")]
 async fn ports_that_are_taken_are_passed_over() {
     let bench = Bench::new().await;
-    let rpc = bench.options.rpc_port;
+    let rpc = bench.options.first_rpc_port;
     let _held = TcpListener::bind(("127.0.0.1", rpc)).unwrap();
     let instance = bench.runtime.spawn(&spec(5)).await.unwrap();
     let url = instance.public_rpc_url.clone().unwrap();
@@ -61,7 +61,7 @@ async fn ports_that_are_taken_are_passed_over() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_missing_image_is_named_with_what_to_do() {
     let mut bench = Bench::new().await;
-    bench.options.image = "axolotl-node:no-such-tag".to_owned();
+    bench.options.node_image = "axolotl-node:no-such-tag".to_owned();
     bench.restart().await;
     let error = bench.runtime.spawn(&spec(5)).await.unwrap_err().to_string();
     let ahead = bench.runtime.check(None).await.unwrap_err();
@@ -77,7 +77,7 @@ async fn a_missing_image_is_named_with_what_to_do() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_killed_registry_left_half_made_is_used_or_removed() {
+async fn containers_that_a_killed_registry_created_but_never_started_are_replaced_or_removed() {
     let bench = Bench::new().await;
     // Killed between the making and the start of a container.
     bench.half_made("node5");
@@ -115,10 +115,10 @@ async fn a_failed_recreation_is_not_reported_as_a_removal() {
     // The new setting needs a new container, and its missing file fails the start.
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("token");
-    bench.options.files.push(NodeFile {
-        setting: "RPC_TOKEN_FILE".to_owned(),
-        path: path.clone(),
-        is_reloaded: true,
+    bench.options.node_files.push(NodeFile {
+        variable_name: "RPC_TOKEN_FILE".to_owned(),
+        source_path: path.clone(),
+        is_hot_reloaded: true,
     });
     bench.restart().await;
     bench.runtime.spawn(&spec(5)).await.unwrap_err();
@@ -148,7 +148,7 @@ async fn an_engine_that_is_not_there_is_said_at_once() {
     let dir = tempfile::tempdir().unwrap();
     let (changes, _heard) = change_queue();
     let mut options = options("x");
-    options.host = format!("unix://{}", dir.path().join("no.sock").display());
+    options.engine_address = format!("unix://{}", dir.path().join("no.sock").display());
     let runtime = DockerRuntime::new(options.clone(), changes.clone());
     let begin = Instant::now();
     let error = runtime.list().await.unwrap_err().to_string();
@@ -162,7 +162,7 @@ async fn an_engine_that_is_not_there_is_said_at_once() {
     // A socket of which nobody is left.
     let dead = dir.path().join("dead.sock");
     drop(std::os::unix::net::UnixListener::bind(&dead).unwrap());
-    options.host = format!("unix://{}", dead.display());
+    options.engine_address = format!("unix://{}", dead.display());
     let runtime = DockerRuntime::new(options, changes);
     let error = runtime.list().await.unwrap_err().to_string();
     assert!(error.contains("no Docker engine is reachable"), "{error}");
@@ -186,7 +186,7 @@ async fn an_engine_that_hangs_holds_nobody_up() {
     });
     let (changes, _heard) = change_queue();
     let mut options = options("x");
-    options.host = format!("unix://{}", socket.display());
+    options.engine_address = format!("unix://{}", socket.display());
     let runtime = DockerRuntime::new(options, changes);
     let begin = Instant::now();
     let error = runtime.list().await.unwrap_err().to_string();
@@ -200,7 +200,7 @@ async fn an_engine_that_hangs_holds_nobody_up() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn after_an_outage_everything_is_looked_at_and_reported() {
+async fn after_a_docker_outage_missed_exits_are_reported_and_containers_are_listed_again() {
     let mut bench = Bench::behind_proxy().await;
     let instance = bench.runtime.spawn(&spec(5)).await.unwrap();
     bench.hear(|c| matches!(c, RuntimeChange::Started(_))).await;
@@ -241,7 +241,7 @@ async fn a_full_volume_is_a_failed_start() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn several_engines_can_heal_while_one_has_the_image() {
+async fn the_check_of_several_docker_engines_passes_if_at_least_one_has_the_node_image() {
     let bench = Bench::new().await;
     let (changes, _heard) = change_queue();
     let engines = |images: [&str; 2]| {
@@ -249,14 +249,14 @@ async fn several_engines_can_heal_while_one_has_the_image() {
             .iter()
             .zip(["a", "b"])
             .map(|(image, name)| DockerOptions {
-                image: (*image).to_owned(),
+                node_image: (*image).to_owned(),
                 machine: Some(Machine {
                     name: name.to_owned(),
                     zone: None,
                 }),
                 ..bench.options.clone()
             });
-        DockerEngines::new(options.collect(), &[], &changes)
+        MultiEngineDockerRuntime::new(options.collect(), &[], &changes)
     };
     let missing = "axolotl-node:no-such-tag";
     for (images, expected) in [

@@ -172,7 +172,7 @@ async fn a_paused_container_runs_and_can_be_stopped() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn labels_alone_get_a_container_no_token() {
+async fn a_labelled_container_gets_a_join_token_only_once_it_is_on_the_chains_network() {
     let bench = Bench::new().await;
     let name = bench.name("node2");
     let has_token = async || {
@@ -189,7 +189,7 @@ async fn labels_alone_get_a_container_no_token() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn containers_of_others_are_started_again_but_never_removed() {
+async fn externally_created_containers_are_restarted_but_never_removed() {
     let mut bench = Bench::new().await;
     bench.given("node2");
     let found = bench.found(2).await;
@@ -223,7 +223,7 @@ async fn nodes_run_one_image_until_an_operator_decides_otherwise() {
     bench.runtime.erase(&NodeId::numbered(6)).await.unwrap();
 
     // As another release of the registry finds it: a new container on the same volume.
-    std::fs::write(&bench.options.image_file, "of another release\n").unwrap();
+    std::fs::write(&bench.options.image_id_file, "of another release\n").unwrap();
     let second = bench.runtime.spawn(&spec(5)).await.unwrap();
     assert_ne!(second.runtime_handle, first.runtime_handle);
     assert_ne!(image("node5"), before);
@@ -232,7 +232,7 @@ async fn nodes_run_one_image_until_an_operator_decides_otherwise() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_container_of_others_is_made_again_with_the_image_of_an_upgrade() {
+async fn an_upgrade_recreates_an_externally_created_container_with_the_new_image() {
     let mut bench = Bench::new().await;
     bench.own_image().await;
     bench.given("node2");
@@ -240,7 +240,7 @@ async fn a_container_of_others_is_made_again_with_the_image_of_an_upgrade() {
     let seen = |what: &str| docker(&["inspect", "-f", what, &name]);
     let (before, environment) = (seen("{{.Image}}"), seen("{{.Config.Env}}"));
     bench.new_image();
-    let newer = bench.runtime.find_release(&bench.options.image).await;
+    let newer = bench.runtime.find_release(&bench.options.node_image).await;
     let newer = newer.unwrap();
     let mut token = String::new();
     for (release, image) in [(Some(newer.clone()), newer), (None, before)] {
@@ -263,7 +263,7 @@ async fn a_container_of_others_is_made_again_with_the_image_of_an_upgrade() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn through_the_filter_a_registry_does_its_work_and_nothing_else() {
+async fn the_docker_socket_filter_allows_node_management_and_refuses_other_requests() {
     let (mut bench, socket) = Bench::behind_filter().await;
     let node = NodeId::numbered(5);
     let first = bench.runtime.spawn(&spec(5)).await.unwrap();
@@ -300,13 +300,13 @@ async fn through_the_filter_a_registry_does_its_work_and_nothing_else() {
         .build()
         .unwrap();
     let foreign = bench.name("foreign");
-    docker(&["create", "--name", &foreign, &bench.options.image]);
+    docker(&["create", "--name", &foreign, &bench.options.node_image]);
     let look = client.get(format!("http://docker/containers/{foreign}/json"));
     let look = look.send().await.unwrap();
     docker(&["rm", &foreign]);
     assert_eq!(look.status(), 403, "{look:?}");
     let body = serde_json::json!({
-        "Image": bench.options.image,
+        "Image": bench.options.node_image,
         "Labels": { "org.axolotl.network": bench.network() },
         "HostConfig": { "Binds": ["/:/host"] },
     });
@@ -318,7 +318,7 @@ async fn through_the_filter_a_registry_does_its_work_and_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_store_starts_a_node_on_its_volume_and_never_removes_that() {
+async fn a_registry_with_a_new_database_reuses_a_nodes_volume_and_never_deletes_it() {
     let mut bench = Bench::new().await;
     let node = NodeId::numbered(5);
     bench.runtime.spawn(&spec(5)).await.unwrap();
@@ -346,10 +346,10 @@ async fn another_store_starts_a_node_on_its_volume_and_never_removes_that() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rebuilt_image_stands_in_for_that_of_an_upgrade_and_an_older_one_does_not() {
+async fn a_missing_upgrade_image_is_substituted_by_a_rebuilt_image_but_not_by_an_older_one() {
     let mut bench = Bench::new().await;
     bench.own_image().await;
-    let tag = bench.options.image.clone();
+    let tag = bench.options.node_image.clone();
     // Stopped containers of the earlier release: one of the registry, one of Compose.
     bench.runtime.spawn(&spec(5)).await.unwrap();
     bench.given("node2");

@@ -1,7 +1,7 @@
 //! What `axolotl genesis import` reads.
 
 use alloy_primitives::{Address, keccak256};
-use axolotl_ledger::{Account, state::AccountsRoot};
+use axolotl_ledger::{Account, state::StateRootBuilder};
 use serde_json::json;
 
 use super::text;
@@ -33,7 +33,7 @@ pub(crate) fn state_dumps() -> Vec<Vec<u8>> {
         nonce: 3,
         ..Account::default()
     };
-    let mut root = AccountsRoot::default();
+    let mut root = StateRootBuilder::default();
     root.push(keccak256(A), account);
     let root = root.finish();
     let entry = json!({ "balance": "0", "nonce": 3, "root": account.storage_root, "address": A, "key": keccak256(A) });

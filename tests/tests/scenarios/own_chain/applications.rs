@@ -19,7 +19,8 @@ use serde_json::json;
 use super::Machine;
 
 #[tokio::test]
-async fn multicall3_alone_leaves_the_address_of_the_deployer_free() -> anyhow::Result<()> {
+async fn deploying_only_multicall3_leaves_the_create2_deployer_address_empty() -> anyhow::Result<()>
+{
     let machine = Machine::prepare()?;
     machine
         .refuses(
@@ -83,8 +84,8 @@ async fn indexers_understand_the_refusal_of_too_many_logs() -> anyhow::Result<()
 
 /// With one validator there is no third node that could stand in for the handover.
 #[tokio::test]
-async fn a_successor_has_the_txpool_and_failure_reasons_but_not_the_old_state() -> anyhow::Result<()>
-{
+async fn a_replacement_validator_has_the_txpool_and_revert_reasons_but_not_the_old_state()
+-> anyhow::Result<()> {
     const BURST: u64 = 2_000;
     let mut machine = Machine::prepare()?;
     machine.variables.push(("SYNC".into(), "snapshot".into()));

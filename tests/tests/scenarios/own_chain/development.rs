@@ -2,7 +2,7 @@
 
 use alloy_primitives::{Address, U256};
 use anyhow::ensure;
-use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
+use axolotl_client::{accounts::SigningAccount, json_rpc::JsonRpcClient};
 use axolotl_common::genesis::{DEV_ACCOUNTS, KEYLESS_DEPLOYMENTS};
 use axolotl_tests::{cluster::CALL, load::FEES};
 use serde_json::{Value, json};
@@ -13,7 +13,7 @@ const CHAIN_ID: u64 = 31_337;
 const PAYEE: Address = Address::repeat_byte(0xab);
 
 /// Checks what only a development chain has, except for `nodes kill`.
-async fn check_development(document: &Value, rpc: &JsonRpc) -> anyhow::Result<()> {
+async fn check_development(document: &Value, rpc: &JsonRpcClient) -> anyhow::Result<()> {
     assert_eq!(document["chain_id"], CHAIN_ID);
     assert_eq!(document["accounts"], json!(DEV_ACCOUNTS));
 
@@ -53,7 +53,7 @@ async fn a_chosen_chain_id_keeps_the_development_features() -> anyhow::Result<()
     check_development(&document, &rpc).await?;
 
     // After a wipe, a wallet still counts on from its old nonce.
-    let beyond_gap = Account::dev(1).transfer(CHAIN_ID, 41, PAYEE, U256::ONE, FEES);
+    let beyond_gap = SigningAccount::dev(1).transfer(CHAIN_ID, 41, PAYEE, U256::ONE, FEES);
     rpc.send_raw(&beyond_gap.raw).await?;
     let shown = machine.type_in(&format!("tx {}", beyond_gap.hash)).await?;
     ensure!(shown.contains("nonce 0, which is missing"), "{shown}");
@@ -105,8 +105,8 @@ mod system {
     use crate::own_chain::COMMAND;
 
     /// Sends a payment of 1 wei with this nonce, and checks that the next read shows it.
-    async fn pay_and_read(rpc: &JsonRpc, nonce: u64) -> anyhow::Result<()> {
-        let payment = Account::dev(0).transfer(CHAIN_ID, nonce, PAYEE, U256::ONE, FEES);
+    async fn pay_and_read(rpc: &JsonRpcClient, nonce: u64) -> anyhow::Result<()> {
+        let payment = SigningAccount::dev(0).transfer(CHAIN_ID, nonce, PAYEE, U256::ONE, FEES);
         rpc.send_raw(&payment.raw).await?;
 
         let balance = rpc.balance(PAYEE).await?;
@@ -125,7 +125,7 @@ mod system {
             .push(("WAIT_FOR_FINALITY".into(), "true".into()));
         let (document, _) = machine.up(&["--chain-id", "31337"]).await?;
         let url = document["rpc_url"].as_str().context("no URL")?;
-        let rpc = JsonRpc::new(url, COMMAND)?;
+        let rpc = JsonRpcClient::new(url, COMMAND)?;
 
         for nonce in 0..30 {
             pay_and_read(&rpc, nonce).await?;
@@ -146,7 +146,7 @@ mod system {
 
         // The first of these can be mined only with the second.
         let pair = [101, 100].map(|nonce| {
-            json!([Account::dev(0)
+            json!([SigningAccount::dev(0)
                 .transfer(CHAIN_ID, nonce, PAYEE, U256::ONE, FEES)
                 .raw])
         });
@@ -165,7 +165,7 @@ mod system {
         }
 
         // This client gives up long before the longest wait.
-        let beyond_gap = Account::dev(1).transfer(CHAIN_ID, 5, PAYEE, U256::ONE, FEES);
+        let beyond_gap = SigningAccount::dev(1).transfer(CHAIN_ID, 5, PAYEE, U256::ONE, FEES);
         follower.client().send_raw(&beyond_gap.raw).await?;
 
         follower.stop().await?;
@@ -216,7 +216,7 @@ mod system {
             let of_services = [&document["rpc_url"], &document["registry_url"]];
             urls.extend(of_nodes.chain(of_services).filter_map(Value::as_str));
 
-            let rpc = JsonRpc::new(document["rpc_url"].as_str().context("no URL")?, CALL)?;
+            let rpc = JsonRpcClient::new(document["rpc_url"].as_str().context("no URL")?, CALL)?;
             let payment = json!([{ "from": DEV_ACCOUNTS[0], "to": PAYEE, "value": "0x1" }]);
             receipt(&rpc, rpc.get("eth_sendTransaction", payment).await?).await?;
             assert_eq!(rpc.balance(PAYEE).await?, U256::ONE, "{home}");
@@ -231,7 +231,8 @@ mod system {
 
     /// Runs the page's blocks in one shell, and after each a check of what the page says about it.
     #[tokio::test(flavor = "multi_thread")]
-    async fn the_scripts_of_the_page_on_testing_work() -> anyhow::Result<()> {
+    async fn the_scripts_in_the_guide_to_testing_an_application_work_as_documented()
+    -> anyhow::Result<()> {
         let machine = Machine::prepare()?;
         let page =
             fs::read_to_string(binaries::repository().join("docs/test-your-application.md"))?;

@@ -4,7 +4,7 @@ use std::fs;
 
 use alloy_primitives::B256;
 use anyhow::ensure;
-use axolotl_client::accounts::Account;
+use axolotl_client::accounts::SigningAccount;
 use serde_json::{Value, json};
 
 use super::Machine;
@@ -45,7 +45,7 @@ async fn a_chain_with_contracts_is_dumped_and_imported_to_the_same_root() -> any
         .up(&["--nodes", "1", "--genesis", "new.json"])
         .await?;
     for dev in 0..2 {
-        let creator = Account::dev(dev).address();
+        let creator = SigningAccount::dev(dev).address();
         let request = json!([{ "from": creator, "to": creator.create(0) }, "latest"]);
         let stored: B256 = new.get("eth_call", request).await?;
         ensure!(stored == B256::with_last_byte(42));

@@ -2,7 +2,7 @@
 
 use alloy_primitives::{TxKind, U128, hex};
 use anyhow::{Context, ensure};
-use axolotl_client::{accounts::Fees, fees, json_rpc::quantity};
+use axolotl_client::{accounts::Eip1559Fees, fees, json_rpc::quantity};
 use axolotl_tests::{application::Application, cluster::START, wait};
 use serde_json::{Value, json};
 
@@ -76,9 +76,9 @@ async fn use_quotes(app: &Application) -> anyhow::Result<()> {
             }
         }
     }
-    let fees = Fees {
-        max_fee: wei(lowest)?,
-        tip: 0,
+    let fees = Eip1559Fees {
+        max_fee_per_gas: wei(lowest)?,
+        max_priority_fee_per_gas: 0,
     };
     let receipt = app
         .finalise(&app.transfer(rpc.nonce(own).await?, fees))
@@ -91,7 +91,8 @@ async fn use_quotes(app: &Application) -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn the_fee_of_a_new_chain_is_fixed_until_its_bound_is_raised() -> anyhow::Result<()> {
+async fn the_base_fee_of_a_new_chain_is_fixed_until_max_base_fee_multiple_is_raised()
+-> anyhow::Result<()> {
     let (machine, app) = start("--min-block-interval 0s").await?;
     let before = app.rpc.balance(app.account.address()).await?;
     assert_eq!(fill(&app, 30).await?, GWEI);
@@ -104,7 +105,7 @@ async fn the_fee_of_a_new_chain_is_fixed_until_its_bound_is_raised() -> anyhow::
     ensure!(fill(&app, 10).await? > 3 * GWEI);
     // Rising, then falling.
     use_quotes(&app).await?;
-    ensure!(app.rpc.next_base_fee().await? < app.rpc.latest_block().await?.base_fee);
+    ensure!(app.rpc.next_base_fee().await? < app.rpc.latest_block().await?.base_fee_per_gas);
     use_quotes(&app).await?;
     let cheap = json!([{ "from": app.account.address(), "gasPrice": U128::from(GWEI) }]);
     let refusal = app
@@ -122,7 +123,8 @@ async fn the_fee_of_a_new_chain_is_fixed_until_its_bound_is_raised() -> anyhow::
 }
 
 #[tokio::test]
-async fn commands_and_wallets_can_send_right_after_the_floor_has_jumped() -> anyhow::Result<()> {
+async fn commands_and_wallets_can_send_right_after_the_minimum_base_fee_is_raised_sharply()
+-> anyhow::Result<()> {
     // The pause keeps the old fee at the head while the command runs.
     let (machine, app) = start("--min-block-interval 1500ms").await?;
     set(&machine, "base-fee-floor=50gwei").await?;
@@ -138,7 +140,7 @@ async fn commands_and_wallets_can_send_right_after_the_floor_has_jumped() -> any
         "a head with the new fee, long before an empty block is due",
         std::time::Duration::from_secs(30),
         async || {
-            ensure!(app.rpc.latest_block().await?.base_fee == 200 * GWEI);
+            ensure!(app.rpc.latest_block().await?.base_fee_per_gas == 200 * GWEI);
             Ok(())
         },
     )
@@ -160,15 +162,15 @@ async fn the_suggested_tip_outbids_a_backlog() -> anyhow::Result<()> {
             TxKind::Create,
             BURNS,
             MUCH_GAS,
-            Fees {
-                max_fee: 2 * GWEI,
-                tip: 5,
+            Eip1559Fees {
+                max_fee_per_gas: 2 * GWEI,
+                max_priority_fee_per_gas: 5,
             },
         );
         app.rpc.send_raw(&spam.raw).await?;
     }
     wait::until("a tip above that of the backlog", START, async || {
-        ensure!(fees::suggest(&app.rpc).await?.tip == 6);
+        ensure!(fees::suggest(&app.rpc).await?.max_priority_fee_per_gas == 6);
         Ok(())
     })
     .await?;

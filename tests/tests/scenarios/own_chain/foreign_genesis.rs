@@ -11,7 +11,8 @@ const PAYER: &str = "0xf39Fd6e51aad88F6F4ce6aB8827279cffFb92266";
 const UP: &str = "up --detach --nodes 1 --genesis chain.json";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_field_is_honoured_or_named_and_no_key_is_served() -> anyhow::Result<()> {
+async fn each_field_of_another_clients_genesis_is_applied_or_reported_and_no_private_key_is_served()
+-> anyhow::Result<()> {
     let machine = Machine::prepare()?;
     let file = machine.cluster.home().join("chain.json");
     let restricted = json!({ "config": { "chainId": 4242, "txAllowListConfig": { "adminAddresses": [PAYER] } }, "alloc": {} });

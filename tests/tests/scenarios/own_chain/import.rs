@@ -5,7 +5,7 @@ use std::fs;
 use alloy_consensus::TxLegacy;
 use alloy_primitives::{Address, B256, U256, keccak256};
 use anyhow::{Context, ensure};
-use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
+use axolotl_client::{accounts::SigningAccount, json_rpc::JsonRpcClient};
 use axolotl_common::genesis::MAX_TEMPLATE_BYTES;
 use axolotl_ledger::standard_contracts::{CREATE2_DEPLOYER, MULTICALL3};
 use axolotl_tests::{binaries, settings::Secrets};
@@ -37,12 +37,16 @@ async fn import(machine: &Machine, arguments: &str) -> anyhow::Result<(Vec<Value
     Ok((codes, template))
 }
 
-async fn number(chain: &JsonRpc, method: &'static str, params: Value) -> anyhow::Result<U256> {
+async fn number(
+    chain: &JsonRpcClient,
+    method: &'static str,
+    params: Value,
+) -> anyhow::Result<U256> {
     Ok(serde_json::from_value(chain.call(method, params).await?)?)
 }
 
 /// Returns number and time of the newest block.
-async fn head(chain: &JsonRpc) -> anyhow::Result<[U256; 2]> {
+async fn head(chain: &JsonRpcClient) -> anyhow::Result<[U256; 2]> {
     let mut block = chain
         .call("eth_getBlockByNumber", json!(["latest", false]))
         .await?;
@@ -53,7 +57,7 @@ async fn head(chain: &JsonRpc) -> anyhow::Result<[U256; 2]> {
 }
 
 /// Estimates the deployment of a contract with so many bytes.
-async fn deploys(chain: &JsonRpc, from: Address, bytes: u16) -> bool {
+async fn deploys(chain: &JsonRpcClient, from: Address, bytes: u16) -> bool {
     let request = json!([{ "from": from, "data": format!("0x61{bytes:04x}5ff3") }]);
     chain.call("eth_estimateGas", request).await.is_ok()
 }
@@ -61,7 +65,7 @@ async fn deploys(chain: &JsonRpc, from: Address, bytes: u16) -> bool {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_besu_chain_continues_with_its_rules_and_a_large_state() -> anyhow::Result<()> {
     let machine = Machine::prepare()?;
-    let sender = Account::dev(0).address();
+    let sender = SigningAccount::dev(0).address();
     let qbft =
         json!({ "blockperiodseconds": 2, "blockreward": "1000", "miningbeneficiary": RECIPIENT });
     let config = json!({ "chainId": 1337, "londonBlock": 0, "zeroBaseFee": true, "contractSizeLimit": 49_152, "qbft": qbft });
@@ -140,7 +144,7 @@ async fn a_besu_chain_continues_with_its_rules_and_a_large_state() -> anyhow::Re
 #[tokio::test(flavor = "multi_thread")]
 async fn allow_lists_are_enforced_and_up_adds_the_standard_contracts() -> anyhow::Result<()> {
     let machine = Machine::prepare()?;
-    let [admin, member, stranger] = [0, 1, 2].map(|index| Account::dev(index).address());
+    let [admin, member, stranger] = [0, 1, 2].map(|index| SigningAccount::dev(index).address());
     let funded = json!({ "balance": "1" });
     let alloc = json!({ member.to_string(): funded, stranger.to_string(): funded });
     let config = json!({
@@ -203,7 +207,8 @@ async fn allow_lists_are_enforced_and_up_adds_the_standard_contracts() -> anyhow
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_chainspec_is_refused_by_name() -> anyhow::Result<()> {
+async fn importing_a_nethermind_chainspec_is_refused_with_an_error_that_names_the_format()
+-> anyhow::Result<()> {
     let machine = Machine::prepare()?;
     let chainspec = json!({
         "engine": { "clique": { "params": { "period": 7 } } },
@@ -220,7 +225,8 @@ async fn a_chainspec_is_refused_by_name() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reward_that_ended_by_time_does_not_return() -> anyhow::Result<()> {
+async fn import_does_not_restore_a_block_reward_that_a_timestamp_transition_ended()
+-> anyhow::Result<()> {
     let machine = Machine::prepare()?;
     let config = json!({
         "chainId": 4242, "londonBlock": 0, "shanghaiTime": 0, "zeroBaseFee": true,
@@ -245,7 +251,8 @@ async fn a_reward_that_ended_by_time_does_not_return() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_permissioned_besu_chain_opens_only_on_request() -> anyhow::Result<()> {
+async fn importing_a_permissioned_besu_chain_drops_permissioning_only_on_request()
+-> anyhow::Result<()> {
     let machine = Machine::prepare()?;
     let short = "7".repeat(39);
     let genesis = json!({
@@ -295,7 +302,7 @@ async fn transactions_without_a_chain_id_are_reported_or_kept() -> anyhow::Resul
         &json!({ "config": config, "gasLimit": "0x1000000", "alloc": {} }),
     )?;
     // As web3j signs by default.
-    let signed = Account::random().sign(TxLegacy {
+    let signed = SigningAccount::random().sign(TxLegacy {
         chain_id: None,
         gas_limit: 21_000,
         to: RECIPIENT.into(),
@@ -325,7 +332,8 @@ async fn transactions_without_a_chain_id_are_reported_or_kept() -> anyhow::Resul
 }
 
 #[test]
-fn the_manual_says_whose_port_besus_websocket_port_is() -> anyhow::Result<()> {
+fn the_manual_warns_that_besus_websocket_port_8546_is_the_rpc_port_of_node1() -> anyhow::Result<()>
+{
     let page = |name| fs::read_to_string(binaries::repository().join("docs").join(name));
     // This page is compared with the program.
     ensure!(page("configuration.md")?.contains("`--rpc-port-base` | `8546`"));
@@ -341,7 +349,8 @@ fn the_manual_says_whose_port_besus_websocket_port_is() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn the_old_node_is_trusted_by_ca_file() -> anyhow::Result<()> {
+async fn import_over_https_trusts_the_source_node_only_when_ca_file_names_its_ca()
+-> anyhow::Result<()> {
     let mut machine = Machine::prepare()?;
     let secrets = Secrets::write(machine.cluster.home())?;
     machine.variables = vec![
@@ -366,7 +375,8 @@ async fn the_old_node_is_trusted_by_ca_file() -> anyhow::Result<()> {
 
 /// As a tree of values, this file would take 2 GB.
 #[tokio::test]
-async fn a_long_file_without_blocks_is_refused_in_little_memory() -> anyhow::Result<()> {
+async fn import_refuses_a_huge_blocks_file_without_blocks_using_little_memory() -> anyhow::Result<()>
+{
     const MEMORY_KIB: u32 = 1_500_000;
     let directory = tempfile::tempdir()?;
     fs::write(directory.path().join("dump.json"), r#"{"accounts":{}}"#)?;

@@ -8,8 +8,8 @@ mod system {
     use alloy_primitives::{Address, Bytes, TxKind, U256};
     use anyhow::{Context, ensure};
     use axolotl_client::{
-        accounts::Account,
-        json_rpc::{JsonRpc, RpcError},
+        accounts::SigningAccount,
+        json_rpc::{JsonRpcClient, RpcError},
     };
     use axolotl_common::{
         ChainParams, Height,
@@ -37,7 +37,7 @@ mod system {
 
     struct Chain {
         machine: Machine,
-        gateway: JsonRpc,
+        gateway: JsonRpcClient,
     }
 
     impl Chain {
@@ -126,7 +126,7 @@ mod system {
 
         /// Sends a transaction of [`USER`], and returns its receipt.
         async fn send(&self, to: TxKind, input: Vec<u8>, max_fee: u128) -> anyhow::Result<Value> {
-            let account = Account::dev(USER);
+            let account = SigningAccount::dev(USER);
             let signed = account.sign(TxEip1559 {
                 chain_id: CHAIN_ID,
                 nonce: self.gateway.nonce(account.address()).await?,
@@ -163,7 +163,7 @@ mod system {
 
         /// Sends large transactions until a block holds more than gossip would carry by the limit of the genesis.
         async fn decide_large_block(&self) -> anyhow::Result<()> {
-            let account = Account::dev(USER);
+            let account = SigningAccount::dev(USER);
             wait::until("a block of 1.5 MiB", START, async || {
                 let first = self.gateway.nonce(account.address()).await?;
                 let mut hashes = Vec::new();
@@ -200,7 +200,11 @@ mod system {
         }
 
         /// Starts an observer that syncs in this way; returns it, and the oldest state that it has.
-        async fn join(&mut self, sync: &str, height: u64) -> anyhow::Result<(JsonRpc, Height)> {
+        async fn join(
+            &mut self,
+            sync: &str,
+            height: u64,
+        ) -> anyhow::Result<(JsonRpcClient, Height)> {
             let cluster = &mut self.machine.cluster;
             let mut node = cluster.hand(sync)?;
             let token = self.machine.home.join("registry/join_token");
@@ -218,7 +222,7 @@ mod system {
             })
             .await?;
             Ok((
-                JsonRpc::new(&format!("http://127.0.0.1:{}", node.rpc), CALL)?,
+                JsonRpcClient::new(&format!("http://127.0.0.1:{}", node.rpc), CALL)?,
                 oldest,
             ))
         }
@@ -233,7 +237,7 @@ mod system {
         code
     }
 
-    async fn header(node: &JsonRpc, height: &Value) -> anyhow::Result<Value> {
+    async fn header(node: &JsonRpcClient, height: &Value) -> anyhow::Result<Value> {
         Ok(node
             .call("eth_getBlockByNumber", json!([height, false]))
             .await?)
@@ -245,7 +249,7 @@ mod system {
         let mut chain = Chain::start().await?;
         let gateway = chain.gateway.clone();
         let load = Load::start(std::slice::from_ref(&gateway), 1).await?;
-        let (to, fee) = (TxKind::Call(Address::repeat_byte(1)), FEES.max_fee);
+        let (to, fee) = (TxKind::Call(Address::repeat_byte(1)), FEES.max_fee_per_gas);
         let too_much = "registry params set gas-limit=20000000000 --data-dir chain/registry";
         chain.machine.refuses(too_much, "no node can store").await?;
 
@@ -322,7 +326,7 @@ mod system {
         ensure!(chain.settled().await?.scheduled_params.is_none());
 
         // Fees again, their recipient, a reward and permissions.
-        let administrator = Account::dev(LOADER).address();
+        let administrator = SigningAccount::dev(LOADER).address();
         let values = format!(
             "base-fee-floor=2gwei fee-recipient={TREASURY} block-reward=1ether permissions={administrator}"
         );

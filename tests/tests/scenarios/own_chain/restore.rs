@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, fs, time::Duration};
 
 use anyhow::{Context, ensure};
-use axolotl_client::accounts::Account;
+use axolotl_client::accounts::SigningAccount;
 use axolotl_common::registry_api::{NodeState, StatusResponse};
 use axolotl_tests::{
     Timers, checks,
@@ -85,7 +85,8 @@ fn advised<'a>(text: &'a str, words: &str) -> anyhow::Result<&'a str> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_site_restarts_from_a_snapshot_and_heals() -> anyhow::Result<()> {
+async fn a_chain_that_lost_all_disks_restarts_from_a_snapshot_and_replaces_a_stopped_validator()
+-> anyhow::Result<()> {
     let mut machine = machine()?;
     let (_, client) = machine.up(&["--nodes", "1"]).await?;
     let mut kept = vec![load::transact(&client, 0, START).await?];
@@ -141,7 +142,8 @@ async fn a_lost_site_restarts_from_a_snapshot_and_heals() -> anyhow::Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn restore_takes_a_bare_snapshot() -> anyhow::Result<()> {
+async fn restore_restarts_a_chain_from_a_snapshot_file_with_new_validator_keys()
+-> anyhow::Result<()> {
     let mut machine = machine()?;
     let (_, client) = machine.up(&["--nodes", "1"]).await?;
     let kept = load::transact(&client, 0, START).await?;
@@ -200,9 +202,10 @@ async fn restore_takes_a_bare_snapshot() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restart_waits_for_the_offline_keys() -> anyhow::Result<()> {
+async fn restarting_a_chain_from_a_snapshot_needs_approval_by_its_offline_keys()
+-> anyhow::Result<()> {
     let machine = machine()?;
-    let funded = Account::dev(0).address();
+    let funded = SigningAccount::dev(0).address();
     let mut template =
         format!("genesis template --chain-id 4242 --out chain.json --fund {funded}=9ether");
     for file in ["1.key", "2.key", "3.key"] {

@@ -3,7 +3,7 @@
 use std::{fs, time::Duration};
 
 use anyhow::{Context, ensure};
-use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
+use axolotl_client::{accounts::SigningAccount, json_rpc::JsonRpcClient};
 use axolotl_common::registry_api::{Role, StatusResponse};
 use axolotl_tests::{
     binaries,
@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use super::Machine;
 
 fn template() -> Value {
-    json!({"config": {"chainId": 4242}, "alloc": {Account::dev(0).address().to_string(): {"balance": "1000000000000000000000"}}})
+    json!({"config": {"chainId": 4242}, "alloc": {SigningAccount::dev(0).address().to_string(): {"balance": "1000000000000000000000"}}})
 }
 
 /// Makes a named pipe that yields this text once.
@@ -80,7 +80,7 @@ async fn a_formed_chain_needs_no_genesis_file_and_survives_a_hang_up() -> anyhow
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_large_piped_genesis_is_kept_and_its_spare_is_ready_only_with_a_state()
+async fn a_large_genesis_from_a_pipe_starts_a_chain_whose_standby_has_the_state_once_healthy()
 -> anyhow::Result<()> {
     let machine = Machine::prepare()?;
     pipe(&machine, "empty", String::new()).await?;
@@ -103,8 +103,8 @@ async fn a_large_piped_genesis_is_kept_and_its_spare_is_ready_only_with_a_state(
         .find(|node| node.role != Role::Validator)
         .context("no spare")?;
     ensure!(
-        !JsonRpc::new(&spare.rpc_url, CALL)?
-            .balance(Account::dev(0).address())
+        !JsonRpcClient::new(&spare.rpc_url, CALL)?
+            .balance(SigningAccount::dev(0).address())
             .await?
             .is_zero()
     );

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fs, process::Stdio};
 
 use anyhow::{Context, ensure};
-use axolotl_service::http_client::{Trust, trusting};
+use axolotl_service::http_client::{TlsTrust, trusting};
 use axolotl_tests::{
     Timers,
     cluster::{CALL, START},
@@ -29,7 +29,8 @@ fn process_of(machine: &Machine, role: &str) -> anyhow::Result<Process> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_setting_arrives_through_up_or_is_named() -> anyhow::Result<()> {
+async fn up_passes_every_setting_to_its_process_or_reports_the_setting_by_name()
+-> anyhow::Result<()> {
     let machine = Machine::prepare()?;
     let directory = machine.cluster.home();
     let secrets = Secrets::write(directory)?;
@@ -110,7 +111,7 @@ async fn protected(machine: &Machine, token: &str) -> anyhow::Result<Vec<String>
         .collect();
     nodes.retain(|node| node["voting"] == true && node["is_healthy"] == true);
     ensure!(nodes.len() == 4, "{} validators", nodes.len());
-    let http = trusting(Trust::from_file(
+    let http = trusting(TlsTrust::from_file(
         &machine.cluster.home().join("cert.pem"),
         |_| None,
     )?);
@@ -142,7 +143,8 @@ async fn protected(machine: &Machine, token: &str) -> anyhow::Result<Vec<String>
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn protection_holds_on_a_replacement_and_after_a_plain_restart() -> anyhow::Result<()> {
+async fn tls_and_token_settings_apply_to_a_replacement_node_and_after_a_restart_without_config()
+-> anyhow::Result<()> {
     let mut machine = Machine::prepare()?;
     machine.variables.push(Timers::Short.variable());
     let file = machine.cluster.home().join("chain.toml");
@@ -191,7 +193,8 @@ async fn protection_holds_on_a_replacement_and_after_a_plain_restart() -> anyhow
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn variables_reach_the_nodes_or_stop_the_start() -> anyhow::Result<()> {
+async fn up_passes_valid_environment_variables_to_the_nodes_and_refuses_invalid_ones()
+-> anyhow::Result<()> {
     let mut machine = Machine::prepare()?;
     let secrets = Secrets::write(machine.cluster.home())?;
     let up = "up --detach --nodes 1";
@@ -236,7 +239,10 @@ async fn variables_reach_the_nodes_or_stop_the_start() -> anyhow::Result<()> {
         started.status.success()
             && String::from_utf8(started.stderr)?.contains("NODE_ENV has no effect")
     );
-    let http = trusting(Trust::System).no_proxy().timeout(CALL).build()?;
+    let http = trusting(TlsTrust::System)
+        .no_proxy()
+        .timeout(CALL)
+        .build()?;
     let ports = machine.cluster.ports();
     for url in [ports.registry + 1, ports.rpc].map(|port| format!("http://127.0.0.1:{port}")) {
         ensure!(

@@ -62,7 +62,8 @@ mod system {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn a_spare_takes_a_seat_is_replenished_and_survives_a_restart() -> anyhow::Result<()> {
+    async fn a_spare_node_replaces_a_validator_and_a_new_spare_is_added_that_survives_a_restart()
+    -> anyhow::Result<()> {
         let mut machine = Machine::prepare()?;
         machine.variables.push(Timers::Short.variable());
         machine.refuses("up --spares 17", "--spares").await?;

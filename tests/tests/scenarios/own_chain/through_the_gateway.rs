@@ -29,7 +29,7 @@ const LOGS: usize = 40_000;
 
 struct Chain {
     machine: Machine,
-    gateway: JsonRpc,
+    gateway: JsonRpcClient,
 }
 
 impl Chain {
@@ -150,7 +150,7 @@ async fn the_nonce_that_closes_a_gap_frees_a_full_queue() -> anyhow::Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn estimates_hold_for_the_next_block() -> anyhow::Result<()> {
+async fn a_transaction_with_estimated_gas_succeeds_in_the_next_block() -> anyhow::Result<()> {
     let chain = Chain::start("1").await?;
     for nonce in 0..12 {
         receipt(&chain.gateway, chain.send(nonce, ORACLE).await?).await?;
@@ -170,7 +170,8 @@ async fn estimates_hold_for_the_next_block() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_signer_signs_what_was_asked_or_refuses() -> anyhow::Result<()> {
+async fn the_gateway_signs_a_transaction_with_exactly_the_requested_fields_or_refuses()
+-> anyhow::Result<()> {
     let chain = Chain::start("1").await?;
     let sign = async |mut request: Value| {
         request["from"] = json!(PAYER);
@@ -309,7 +310,8 @@ async fn commands_catch_mistakes_and_say_why_a_transaction_failed() -> anyhow::R
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn old_state_is_served_beside_a_node_that_lacks_it() -> anyhow::Result<()> {
+async fn the_gateway_serves_old_state_although_its_preferred_node_has_pruned_that_state()
+-> anyhow::Result<()> {
     let registry_env = vec![("NODE_ENV".to_owned(), "STATE_HISTORY=all".to_owned())];
     let mut cluster = Cluster::prepare(Options {
         nodes: 1,

@@ -251,7 +251,7 @@ fn logs(machine: &Machine) -> anyhow::Result<[String; 2]> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_method_that_matches_nothing_gets_a_warning() -> anyhow::Result<()> {
+async fn an_allow_list_entry_that_matches_no_rpc_method_causes_a_warning() -> anyhow::Result<()> {
     let mut machine = Machine::prepare()?;
     let file = machine.cluster.home().join("tokens");
     let write = |method| {

@@ -6,8 +6,8 @@ use alloy_consensus::TxEip1559;
 use alloy_primitives::{Address, B256, U256};
 use anyhow::{Context, ensure};
 use axolotl_client::{
-    accounts::{Account, Fees},
-    json_rpc::{JsonRpc, RpcError},
+    accounts::{Eip1559Fees, SigningAccount},
+    json_rpc::{JsonRpcClient, RpcError},
 };
 use axolotl_tests::{
     cluster::{CALL, START},
@@ -25,11 +25,19 @@ const RULES: Address = Address::repeat_byte(0x88);
 const CODE: &str = "0x36604014601a575b6110005a11600757600435545f5260205ff35b6020355f355500";
 
 const REFUSED: &str = "refused_by_account_rules";
-const FREE: Fees = Fees { max_fee: 0, tip: 0 };
+const FREE: Eip1559Fees = Eip1559Fees {
+    max_fee_per_gas: 0,
+    max_priority_fee_per_gas: 0,
+};
 
 /// Starts a chain with free gas, whose rules allow the development accounts 0 and 1.
-async fn start(nodes: usize) -> anyhow::Result<(Shell, JsonRpc)> {
-    let slot = |account| Account::dev(account).address().into_word().to_string();
+async fn start(nodes: usize) -> anyhow::Result<(Shell, JsonRpcClient)> {
+    let slot = |account| {
+        SigningAccount::dev(account)
+            .address()
+            .into_word()
+            .to_string()
+    };
     let mut template = files::dev_template();
     template["alloc"][RULES.to_string()] = json!({
         "balance": "0x0", "code": CODE, "storage": { slot(0): "0x1", slot(1): "0x1" },
@@ -45,7 +53,7 @@ async fn start(nodes: usize) -> anyhow::Result<(Shell, JsonRpc)> {
     Ok((shell, gateway))
 }
 
-async fn pay(node: &JsonRpc, from: &Account, nonce: u64) -> Result<B256, RpcError> {
+async fn pay(node: &JsonRpcClient, from: &SigningAccount, nonce: u64) -> Result<B256, RpcError> {
     let chain_id = node.chain_id().await?;
     let signed = from.transfer(chain_id, nonce, Address::repeat_byte(1), U256::ZERO, FREE);
     node.send_raw(&signed.raw).await.map(|()| signed.hash)
@@ -59,8 +67,8 @@ fn reason_of<T>(outcome: &Result<T, RpcError>) -> Option<&str> {
 }
 
 /// Has account 0 take an account off the list.
-async fn forbid(gateway: &JsonRpc, account: Address) -> anyhow::Result<()> {
-    let owner = Account::dev(0);
+async fn forbid(gateway: &JsonRpcClient, account: Address) -> anyhow::Result<()> {
+    let owner = SigningAccount::dev(0);
     let signed = owner.sign(TxEip1559 {
         chain_id: gateway.chain_id().await?,
         nonce: gateway.nonce(owner.address()).await?,
@@ -76,10 +84,10 @@ async fn forbid(gateway: &JsonRpc, account: Address) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_sender_learns_of_a_refusal_at_once_and_of_a_later_one_at_every_node()
+async fn a_forbidden_sender_is_refused_at_once_and_every_node_reports_a_dropped_transaction()
 -> anyhow::Result<()> {
     let (shell, gateway) = start(4).await?;
-    let [member, stranger] = [1, 2].map(Account::dev);
+    let [member, stranger] = [1, 2].map(SigningAccount::dev);
     let refused = pay(&gateway, &stranger, 0).await;
     ensure!(reason_of(&refused) == Some(REFUSED), "{refused:?}");
 
@@ -93,7 +101,7 @@ async fn a_sender_learns_of_a_refusal_at_once_and_of_a_later_one_at_every_node()
         .values()
         .filter(|node| node.voting)
     {
-        let node = JsonRpc::new(&node.rpc_url, CALL)?;
+        let node = JsonRpcClient::new(&node.rpc_url, CALL)?;
         wait::until("the transaction to spread", START, async || {
             node.by_hash("eth_getTransactionByHash", waiting)
                 .await?
@@ -113,7 +121,7 @@ async fn a_sender_learns_of_a_refusal_at_once_and_of_a_later_one_at_every_node()
     }
 
     // A rule that refuses everyone is removed by a record, which needs no transaction.
-    forbid(&gateway, Account::dev(0).address()).await?;
+    forbid(&gateway, SigningAccount::dev(0).address()).await?;
     let typo = format!(
         "params set account-rules={} --yes",
         Address::repeat_byte(0x99)
@@ -134,9 +142,9 @@ async fn a_flood_of_refused_senders_does_not_block_other_transfers() -> anyhow::
         let gateway = &gateway;
         async move {
             // Half of them have a new key each time.
-            let own = Account::random();
+            let own = SigningAccount::random();
             loop {
-                let fresh = (flooder % 2 == 0).then(Account::random);
+                let fresh = (flooder % 2 == 0).then(SigningAccount::random);
                 let outcome = pay(gateway, fresh.as_ref().unwrap_or(&own), 0).await;
                 assert!(outcome.is_err(), "a stranger was admitted");
             }
@@ -160,8 +168,8 @@ async fn a_flood_of_refused_senders_does_not_block_other_transfers() -> anyhow::
         .values()
         .find(|node| node.voting)
         .context("no validator")?;
-    let node = JsonRpc::new(&node.rpc_url, CALL)?;
-    let stranger = Account::random();
+    let node = JsonRpcClient::new(&node.rpc_url, CALL)?;
+    let stranger = SigningAccount::random();
     wait::until("the limit", START, async || {
         let outcomes = join_all((0..8).map(|_| pay(&node, &stranger, 0))).await;
         ensure!(

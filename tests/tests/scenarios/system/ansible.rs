@@ -138,7 +138,8 @@ async fn one_inventory_and_one_command_deploy_a_chain() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn four_inventories_form_a_chain() -> anyhow::Result<()> {
+async fn four_organisations_with_separate_ansible_inventories_form_one_chain() -> anyhow::Result<()>
+{
     if !stages()?.contains(&CONSORTIUM) {
         return Ok(());
     }

@@ -11,7 +11,7 @@ const RUN: Duration = Duration::from_secs(60);
 const PLAYBOOKS_TIMEOUT: Duration = Duration::from_secs(600);
 
 #[tokio::test]
-async fn plans_follow_from_the_facts() -> anyhow::Result<()> {
+async fn the_python_unit_tests_of_the_ansible_deployment_plan_pass() -> anyhow::Result<()> {
     let mut tests = Command::new("python3");
     tests.arg(repository().join("tests/machines/test_plan.py"));
     python::run("unittest", &mut tests, RUN).await
@@ -32,6 +32,6 @@ async fn secrets_rotate_and_files_are_durable() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn the_operators_settings_of_ansible_apply() -> anyhow::Result<()> {
+async fn the_playbooks_respect_the_operators_own_ansible_settings() -> anyhow::Result<()> {
     run_with_ansible("test_settings.py", PLAYBOOKS_TIMEOUT).await
 }

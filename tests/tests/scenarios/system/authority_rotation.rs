@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::{Context, ensure};
-use axolotl_client::accounts::Account;
+use axolotl_client::accounts::SigningAccount;
 use axolotl_common::registry_api::{NodeState, StatusResponse};
 use axolotl_tests::{
     Cluster, Load, Options, Timers, cluster::START, etcd::EtcdCluster, ports::free_port, wait,
@@ -52,7 +52,7 @@ impl Site {
         };
         let (key, account) = (
             new_key(&site.first, "offline.key").await?,
-            Account::dev(0).address(),
+            SigningAccount::dev(0).address(),
         );
         site.run(&format!("genesis template --chain-id 4242 --out chain.json --offline-key {key} --fund {account}=1000ether")).await?;
         site.operate("store init").await?;
@@ -176,7 +176,8 @@ impl Site {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn replicas_change_their_key_under_load_and_keep_bars_and_healing() -> anyhow::Result<()> {
+async fn registry_replicas_rotate_the_authority_key_under_load_and_keep_node_bans_and_healing()
+-> anyhow::Result<()> {
     let etcd = EtcdCluster::start()?;
     let mut site = Site::start(&etcd).await?;
     site.distribute("ca.pem", "ca.pem")?;
@@ -234,7 +235,7 @@ async fn replicas_change_their_key_under_load_and_keep_bars_and_healing() -> any
     let hash = wait::until("a block with a transfer", START, async || {
         node.latest_block()
             .await?
-            .transactions
+            .transaction_hashes
             .pop()
             .context("the head is empty")
     })
@@ -253,7 +254,7 @@ async fn replicas_change_their_key_under_load_and_keep_bars_and_healing() -> any
 
 /// The nodes keep their old join tokens throughout, as when the operator's run ends with the lost machine.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_quorum_that_is_lost_during_the_appointment_is_recovered() -> anyhow::Result<()> {
+async fn a_quorum_lost_during_an_authority_key_rotation_is_recovered() -> anyhow::Result<()> {
     let etcd = EtcdCluster::start()?;
     let mut site = Site::start(&etcd).await?;
     site.add("node5").await?;

@@ -11,7 +11,7 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_common::registry_api::{Role, StatusResponse};
 use axolotl_tests::{
     Cluster, Load, Options, Timers, checks,
@@ -46,7 +46,7 @@ fn path_of(backup: &Value) -> anyhow::Result<&str> {
 }
 
 /// Returns the hash and the state root of a block.
-async fn roots(node: &JsonRpc, height: u64) -> anyhow::Result<[Value; 2]> {
+async fn roots(node: &JsonRpcClient, height: u64) -> anyhow::Result<[Value; 2]> {
     let block = node.call(
         "eth_getBlockByNumber",
         json!([format!("{height:#x}"), false]),
@@ -95,7 +95,7 @@ async fn a_backup_under_load_restores_the_same_state_root() -> anyhow::Result<()
     let here = shell.0.home();
     fs::write(here.join("typo"), "a passwodr\n")?;
     let up = shell.json("up --detach --min-nodes 2").await?;
-    let gateway = JsonRpc::new(up["rpc_url"].as_str().context("no rpc_url")?, CALL)?;
+    let gateway = JsonRpcClient::new(up["rpc_url"].as_str().context("no rpc_url")?, CALL)?;
     let first = load::transact(&gateway, 9, START).await?;
     let traffic = Load::start(std::slice::from_ref(&gateway), 4).await?;
     traffic.unthrottle();
@@ -315,7 +315,7 @@ async fn a_schedule_backs_up_a_protected_chain_and_its_failures_raise_alerts() -
 /// A chain of one validator whose archive's storage is about to fail.
 struct Outage<'a> {
     shell: &'a Shell,
-    gateway: JsonRpc,
+    gateway: JsonRpcClient,
     monitoring: Monitoring,
     /// A block that was archived before.
     before: u64,

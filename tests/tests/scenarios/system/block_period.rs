@@ -5,7 +5,7 @@ use std::time::Duration;
 use alloy_consensus::TxEip1559;
 use alloy_primitives::Address;
 use anyhow::{Context, ensure};
-use axolotl_client::accounts::Account;
+use axolotl_client::accounts::SigningAccount;
 use axolotl_tests::{Cluster, Timers, load::FEES, wait};
 use serde_json::json;
 
@@ -15,7 +15,8 @@ const CALLS: u64 = 300;
 const PREVIEW_JOBS: &str = r#"axolotl_chain_job_seconds_count{job="preview"}"#;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_validator_executes_the_long_blocks_of_a_period_in_parts() -> anyhow::Result<()> {
+async fn with_a_long_block_period_a_validator_executes_a_block_in_parts_before_its_proposal()
+-> anyhow::Result<()> {
     let cluster = Cluster::start_with_template(2, Timers::Production, |template| {
         template["gasLimit"] = json!(700_000_000);
         template["axolotl"]["timing"] = json!({ "minBlockIntervalMs": 5_000 });
@@ -29,11 +30,11 @@ async fn a_validator_executes_the_long_blocks_of_a_period_in_parts() -> anyhow::
     // The first nonce is sent last, so that all calls become executable together.
     let mut hashes = Vec::new();
     for nonce in (0..CALLS).rev() {
-        let signed = Account::dev(0).sign(TxEip1559 {
+        let signed = SigningAccount::dev(0).sign(TxEip1559 {
             chain_id,
             nonce,
             gas_limit: 1_000_000,
-            max_fee_per_gas: FEES.max_fee,
+            max_fee_per_gas: FEES.max_fee_per_gas,
             to: LOOP.into(),
             ..TxEip1559::default()
         });

@@ -4,7 +4,7 @@ use std::{fs, time::Duration};
 
 use alloy_primitives::{Address, U64, U256};
 use anyhow::{Context, ensure};
-use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
+use axolotl_client::{accounts::SigningAccount, json_rpc::JsonRpcClient};
 use axolotl_common::genesis::DEV_CHAIN_ID;
 use axolotl_tests::{
     Cluster, Options, binaries,
@@ -27,8 +27,8 @@ const BLOCK_SIZE: u64 = 500;
 
 /// Pays 1 wei, 2 wei and so on to [`PAYEE`], so that a row tells its place in the history. Returns the height of a block
 /// with [`BLOCK_SIZE`] of these payments.
-async fn fill_history(gateway: &JsonRpc, nodes: &[JsonRpc]) -> anyhow::Result<u64> {
-    let payer = Account::dev(9);
+async fn fill_history(gateway: &JsonRpcClient, nodes: &[JsonRpcClient]) -> anyhow::Result<u64> {
+    let payer = SigningAccount::dev(9);
     let pay = |nonce| payer.transfer(DEV_CHAIN_ID, nonce, PAYEE, U256::from(nonce + 1), FEES);
     let mut full = None;
     for first in (0..PAYMENTS / BLOCK_SIZE).map(|round| round * BLOCK_SIZE) {
@@ -53,7 +53,7 @@ async fn fill_history(gateway: &JsonRpc, nodes: &[JsonRpc]) -> anyhow::Result<u6
         })
         .await?;
         let block = gateway.block(receipt.block_number).await?;
-        if block.is_some_and(|block| block.transactions.len() as u64 == BLOCK_SIZE) {
+        if block.is_some_and(|block| block.transaction_hashes.len() as u64 == BLOCK_SIZE) {
             full = Some(receipt.block_number);
         }
     }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use axolotl_client::accounts::Account;
+use axolotl_client::accounts::SigningAccount;
 use axolotl_common::registry_api::StatusResponse;
 use axolotl_tests::{Timers, document::Step, filled::COPIED, machines::Machines, wait};
 use serde_json::Value;
@@ -200,7 +200,7 @@ impl Consortium {
         let rpc = "--rpc http://localhost:8545";
         let send = format!(
             "send --dev 1 {} 1wei --json {rpc}",
-            Account::dev(0).address()
+            SigningAccount::dev(0).address()
         );
         let sent: Value = serde_json::from_str(&axolotl(&send).await?)?;
         let hash = sent["hash"].as_str().context("no hash")?.parse()?;
@@ -249,7 +249,8 @@ impl Consortium {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn four_organisations_keep_their_seats() -> anyhow::Result<()> {
+async fn each_organisation_of_a_consortium_keeps_its_validator_through_failures_and_owner_changes()
+-> anyhow::Result<()> {
     let mut chain = Consortium {
         machines: Machines::connect(&[1, 2, 3, 4, 5, 11, 12, 13, SUCCESSOR, REGISTRY]).await?,
         registry: REGISTRY,

@@ -4,7 +4,7 @@ use std::{fs, time::Duration};
 
 use alloy_primitives::{Address, B256, Bytes, keccak256};
 use anyhow::{Context, ensure};
-use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
+use axolotl_client::{accounts::SigningAccount, json_rpc::JsonRpcClient};
 use axolotl_common::{
     NodeId,
     registry_api::{NodeState, StatusResponse},
@@ -24,11 +24,11 @@ const LONG: Duration = Duration::from_secs(200);
 const POLL: Duration = Duration::from_millis(250);
 
 /// Sends large transactions and waits until they are final; returns the hash and height of the last.
-async fn send_batch(gateway: &JsonRpc) -> anyhow::Result<(B256, u64)> {
+async fn send_batch(gateway: &JsonRpcClient) -> anyhow::Result<(B256, u64)> {
     // Zeros would take no room in the block log.
     let noise = (0..CALLDATA_BYTES / 32).flat_map(|n| keccak256(n.to_be_bytes()).0);
     let transaction = json!([{
-        "from": Account::dev(0).address(),
+        "from": SigningAccount::dev(0).address(),
         "to": Address::repeat_byte(0x77),
         "gas": "0x4a0000",
         "data": Bytes::from_iter(noise),
@@ -42,7 +42,7 @@ async fn send_batch(gateway: &JsonRpc) -> anyhow::Result<(B256, u64)> {
 }
 
 /// Returns what a node answers about a transaction and its block, singly and in a batch.
-async fn history(node: &JsonRpc, hash: B256, height: u64) -> anyhow::Result<Vec<Value>> {
+async fn history(node: &JsonRpcClient, hash: B256, height: u64) -> anyhow::Result<Vec<Value>> {
     let block = json!([format!("{height:#x}"), false]);
     let mut answers = vec![
         node.call("eth_getTransactionReceipt", json!([hash]))
@@ -83,14 +83,16 @@ fn complete(status: &StatusResponse) -> Vec<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_size_budget_prunes_only_what_the_full_copies_hold() -> anyhow::Result<()> {
+async fn a_node_over_its_size_budget_prunes_only_blocks_that_full_history_nodes_hold()
+-> anyhow::Result<()> {
     let mut machine = Machine::prepare()?;
     machine.variables = vec![("EMPTY_BLOCK_INTERVAL".into(), "10ms".into())];
     outgrow_budget(machine, &["--nodes", "3"]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pruning_and_backfill_work_at_a_high_origin() -> anyhow::Result<()> {
+async fn pruning_and_backfill_work_on_a_chain_whose_first_block_is_far_above_0()
+-> anyhow::Result<()> {
     let (machine, mut template) = (Machine::prepare()?, files::dev_template());
     files::set_origin(&mut template, files::HIGH_ORIGIN);
     template["axolotl"]["timing"] = json!({ "minBlockIntervalMs": 0, "emptyBlockIntervalMs": 10 });
@@ -140,7 +142,7 @@ async fn outgrow_budget(mut machine: Machine, flags: &[&str]) -> anyhow::Result<
         .values()
         .find(|node| !node.keeps_every_block)
         .context("no other node")?;
-    let direct = JsonRpc::new(&pruned.rpc_url, CALL)?;
+    let direct = JsonRpcClient::new(&pruned.rpc_url, CALL)?;
     ensure!(
         history(&direct, hash, height).await.is_err(),
         "it has the block"

@@ -284,7 +284,8 @@ async fn ids(cluster: &DockerCluster) -> anyhow::Result<Vec<String>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_sockets_group_is_found_whatever_the_settings_say() -> anyhow::Result<()> {
+async fn the_chain_starts_even_if_docker_gid_is_not_the_group_of_the_docker_socket()
+-> anyhow::Result<()> {
     // A group that nobody has.
     let cluster = DockerCluster::prepare(&[("DOCKER_GID", "54321")]).await?;
     cluster.up(&[]).await?;

@@ -5,7 +5,7 @@ use std::{fs, os::unix::fs::PermissionsExt, path::Path};
 
 use alloy_primitives::{Address, U256};
 use anyhow::{Context, ensure};
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_service::http_client;
 use axolotl_tests::{
     DockerCluster, binaries,
@@ -115,7 +115,7 @@ impl Member {
     /// Returns the balance of [`RECIPIENT`] at the follower.
     async fn received(&self, token: &str) -> anyhow::Result<U256> {
         let url = format!("http://default:{token}@127.0.0.1:{}", self.rpc_port);
-        Ok(JsonRpc::new(&url, CALL)?.balance(RECIPIENT).await?)
+        Ok(JsonRpcClient::new(&url, CALL)?.balance(RECIPIENT).await?)
     }
 }
 
@@ -171,7 +171,7 @@ async fn follow_the_manual(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_recipe_serves_a_private_chain_to_its_own_clients_across_a_restart()
+async fn the_documented_compose_follower_serves_a_private_chain_to_its_clients_across_a_restart()
 -> anyhow::Result<()> {
     // The member is dropped first, because its container keeps the chain's network in use.
     let mut chain = DockerCluster::prepare(&[]).await?;

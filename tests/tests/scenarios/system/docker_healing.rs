@@ -229,7 +229,8 @@ async fn a_missing_fourth_node_is_spawned_for_the_genesis() -> anyhow::Result<()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_third_test_of_the_readme_works_as_documented() -> anyhow::Result<()> {
+async fn the_validator_set_scales_to_5_7_and_4_under_load_as_the_readme_describes()
+-> anyhow::Result<()> {
     let cluster = DockerCluster::start().await?;
     let traffic = cluster.load(2).await?;
     for target in [5, 7, 4] {

@@ -658,7 +658,8 @@ async fn a_chain_on_kubernetes_outlives_pods_and_machines() -> anyhow::Result<()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn replicas_on_kubernetes_follow_the_chart_and_outlive_their_host() -> anyhow::Result<()> {
+async fn registry_replicas_from_the_helm_chart_survive_the_loss_of_their_host() -> anyhow::Result<()>
+{
     let cluster = KubernetesCluster::start(MACHINES).await?;
     Box::pin(replicas::play(&cluster)).await?;
     cluster.finish().await

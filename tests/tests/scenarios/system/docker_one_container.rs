@@ -3,7 +3,7 @@
 use std::{fs, os::unix::fs::PermissionsExt, process::Command};
 
 use anyhow::ensure;
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_common::registry_api::StatusResponse;
 use axolotl_tests::{
     Load, checks,
@@ -44,7 +44,8 @@ async fn healthy(name: &str) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_container_heals_and_keeps_its_chain() -> anyhow::Result<()> {
+async fn a_chain_in_a_single_container_heals_and_is_restored_from_its_backup() -> anyhow::Result<()>
+{
     images().await?;
     let template = tempfile::NamedTempFile::new()?;
     fs::write(
@@ -62,7 +63,10 @@ async fn one_container_heals_and_keeps_its_chain() -> anyhow::Result<()> {
     );
     run(&format!("run --detach --name {name} --read-only --cap-drop ALL -p 127.0.0.1:{port}:8545 {backup} -v {}:/chain.json:ro axolotl-chain:test up --genesis /chain.json", template.path().display())).await?;
     healthy(name).await?;
-    let gateway = [JsonRpc::new(&format!("http://127.0.0.1:{port}"), CALL)?];
+    let gateway = [JsonRpcClient::new(
+        &format!("http://127.0.0.1:{port}"),
+        CALL,
+    )?];
     assert_eq!(gateway[0].chain_id().await?, 4242);
 
     let traffic = Load::start(&gateway, 1).await?;

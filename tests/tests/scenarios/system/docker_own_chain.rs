@@ -4,7 +4,7 @@ use std::{fs::Permissions, os::unix::fs::PermissionsExt, time::Duration};
 
 use alloy_primitives::U256;
 use anyhow::{Context, ensure};
-use axolotl_client::accounts::Account;
+use axolotl_client::accounts::SigningAccount;
 use axolotl_common::membership::RecordKind;
 use axolotl_tests::{
     DockerCluster, Load, binaries,
@@ -33,7 +33,7 @@ async fn lives(floor: u64, gone: &[&str], kind: RecordKind) -> anyhow::Result<()
     std::fs::set_permissions(directory.path(), Permissions::from_mode(0o755))?;
     let file = directory.path().join("chain.json");
     let path = file.to_str().context("a path is text")?;
-    let owner = Account::random();
+    let owner = SigningAccount::random();
     let (price, ether) = (floor.to_string(), format!("{}=1ether", owner.address()));
     // The development accounts are for the load.
     let mut template = Command::new(binaries::axolotl()?);
@@ -58,7 +58,7 @@ async fn lives(floor: u64, gone: &[&str], kind: RecordKind) -> anyhow::Result<()
     );
     // Where gas is free, the owner has no ether and needs none.
     let mut wallet = Ethers::new(gateway.url(), owner)?;
-    let friend = Account::random().address();
+    let friend = SigningAccount::random().address();
     wallet.transfer(friend).await?;
 
     let load = Load::start(std::slice::from_ref(&gateway), 2).await?;

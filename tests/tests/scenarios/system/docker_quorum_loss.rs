@@ -134,12 +134,14 @@ async fn lose_for_good(test: &str, n: u16, lost: usize) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_of_four_containers_gone_for_good() -> anyhow::Result<()> {
+async fn the_chain_recovers_from_permanently_losing_two_of_four_validator_containers()
+-> anyhow::Result<()> {
     lose_for_good("two of four", 4, 2).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_of_five_containers_gone_for_good() -> anyhow::Result<()> {
+async fn the_chain_recovers_from_permanently_losing_two_of_five_validator_containers()
+-> anyhow::Result<()> {
     lose_for_good("two of five", 5, 2).await
 }
 
@@ -365,7 +367,8 @@ async fn speak(cluster: &DockerCluster, word: &str, epoch: Epoch) -> anyhow::Res
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn three_of_four_gone_for_good_need_an_operator() -> anyhow::Result<()> {
+async fn permanently_losing_three_of_four_validators_needs_an_operator_to_force_recovery()
+-> anyhow::Result<()> {
     let mut dice = Dice::new("three of four gone");
     for _ in 0..rounds(1, 5) {
         let (cluster, traffic) = chain(4, Timers::Production).await?;
@@ -474,7 +477,8 @@ async fn only_the_half_of_a_partition_with_the_registry_continues() -> anyhow::R
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn validators_that_only_the_registry_sees_are_left_alone() -> anyhow::Result<()> {
+async fn validators_cut_off_from_each_other_but_not_from_the_registry_are_not_replaced()
+-> anyhow::Result<()> {
     for _ in 0..rounds(1, 5) {
         let (cluster, traffic) = chain(4, Timers::Production).await?;
         let before = cluster.membership().await?;

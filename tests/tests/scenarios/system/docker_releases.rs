@@ -25,7 +25,8 @@ async fn fill_volume(container: &str, labels: &[&str], from: &Path) -> anyhow::R
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_volumes_of_6eadb4c_open_and_heal() -> anyhow::Result<()> {
+async fn volumes_written_by_release_6eadb4c_start_a_chain_that_replaces_a_stopped_validator()
+-> anyhow::Result<()> {
     let home = Released::unpack("6eadb4c").await?;
     let cluster = DockerCluster::prepare(&[]).await?;
     fill_volume(

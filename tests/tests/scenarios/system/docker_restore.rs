@@ -3,7 +3,7 @@
 use std::{fs, os::unix::fs::MetadataExt, path::Path, process::Stdio};
 
 use anyhow::{Context, ensure};
-use axolotl_client::json_rpc::{Endpoint, JsonRpc};
+use axolotl_client::json_rpc::{JsonRpcClient, JsonRpcEndpoint};
 use axolotl_common::{
     Height,
     registry_api::{NodeStatus, Role},
@@ -58,7 +58,7 @@ impl Site<'_> {
     }
 }
 
-async fn transfers(gateway: &[JsonRpc]) -> anyhow::Result<Vec<Acknowledged>> {
+async fn transfers(gateway: &[JsonRpcClient]) -> anyhow::Result<Vec<Acknowledged>> {
     let load = Load::start(gateway, 2).await?;
     load.wait_for_more(4, START).await?;
     load.stop().await
@@ -118,11 +118,11 @@ async fn containers_come_back_from_their_archive() -> anyhow::Result<()> {
     let settings = "rpc_token_file = 'token'\nbackup_url = 'archive'\nbackup_password_file = 'password'\nspare_nodes = 1\n";
     fs::write(here.join("chain.toml"), settings)?;
     site.succeed("up --docker --config chain.toml").await?;
-    let endpoint = Endpoint {
+    let endpoint = JsonRpcEndpoint {
         url: cluster.gateway()?.url().to_owned(),
         token: Some(secrets.token.parse()?),
     };
-    let gateway = [JsonRpc::at(&endpoint, CALL)?];
+    let gateway = [JsonRpcClient::for_endpoint(&endpoint, CALL)?];
     wait_spare(&cluster).await?;
     let mut sent = transfers(&gateway).await?;
     wait_archived(&cluster, &sent).await?;
@@ -141,7 +141,7 @@ async fn containers_come_back_from_their_archive() -> anyhow::Result<()> {
         "{warnings:?}"
     );
     let spare = wait_spare(&cluster).await?;
-    let at_spare = Endpoint {
+    let at_spare = JsonRpcEndpoint {
         url: spare.public_rpc_url.clone().context("no address")?,
         ..endpoint.clone()
     };
@@ -149,7 +149,7 @@ async fn containers_come_back_from_their_archive() -> anyhow::Result<()> {
     // These transfers never reach the archive. Then all is lost but the spare's volume.
     cluster.do_to(&["rm", "--force"], "registry").await?;
     sent.extend(transfers(&gateway).await?);
-    checks::all_present(&[JsonRpc::at(&at_spare, CALL)?], &sent).await?;
+    checks::all_present(&[JsonRpcClient::for_endpoint(&at_spare, CALL)?], &sent).await?;
     site.succeed("down --docker").await?;
     let survivor = site.volume(spare.id.as_str());
     for volume in cluster.volumes().await? {

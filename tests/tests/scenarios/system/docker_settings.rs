@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, fs, path::Path, process::Output};
 
 use anyhow::{Context, ensure};
-use axolotl_service::http_client::{Trust, trusting};
+use axolotl_service::http_client::{TlsTrust, trusting};
 use axolotl_tests::{
     DockerCluster, binaries,
     cluster::{CALL, START},
@@ -36,7 +36,7 @@ async fn typed(
 }
 
 #[tokio::test]
-async fn every_setting_arrives_through_compose_or_is_named() -> anyhow::Result<()> {
+async fn every_setting_reaches_its_compose_services_or_is_reported_by_name() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let file = binaries::repository().join("docker-compose.yml");
     let settings = declared().await?;
@@ -114,9 +114,10 @@ async fn every_setting_arrives_through_compose_or_is_named() -> anyhow::Result<(
 
 /// Checks what is protected; returns the validators.
 async fn protected(cluster: &DockerCluster, secrets: &Secrets) -> anyhow::Result<Vec<String>> {
-    let http = trusting(Trust::from_file(secrets.path("cert.pem").as_ref(), |_| {
-        None
-    })?);
+    let http = trusting(TlsTrust::from_file(
+        secrets.path("cert.pem").as_ref(),
+        |_| None,
+    )?);
     let http = http.no_proxy().timeout(CALL).build()?;
     let url = format!("{}/status", cluster.registry_url());
     ensure!(
@@ -160,7 +161,8 @@ async fn protected(cluster: &DockerCluster, secrets: &Secrets) -> anyhow::Result
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_program_alone_runs_protected_containers_that_heal() -> anyhow::Result<()> {
+async fn the_binary_without_a_checkout_runs_self_healing_containers_with_tls_and_tokens()
+-> anyhow::Result<()> {
     let cluster = DockerCluster::prepare(&[]).await?;
     let directory = tempfile::tempdir()?;
     let (here, program) = (directory.path(), binaries::axolotl()?);

@@ -52,7 +52,8 @@ async fn parts(cluster: &DockerCluster) -> anyhow::Result<Vec<(String, String)>>
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_image_reaches_every_container_or_is_rolled_back_at_the_first() -> anyhow::Result<()> {
+async fn an_upgrade_gives_every_container_the_new_image_or_rolls_back_at_the_first_failure()
+-> anyhow::Result<()> {
     let cluster = DockerCluster::start().await?;
     let traffic = cluster.load(3).await?;
     let (validators, before) = (cluster.validators().await?, parts(&cluster).await?);

@@ -27,7 +27,8 @@ async fn figures(samples: &Path, arguments: &[&str]) -> anyhow::Result<String> {
 }
 
 #[tokio::test]
-async fn figures_are_measured_alone_and_beside_a_baseline() -> anyhow::Result<()> {
+async fn the_benchmark_reports_every_workload_and_compares_with_a_baseline_binary()
+-> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let samples = directory.path().join("samples.jsonl");
     let table = figures(&samples, &PARTS).await?;
@@ -45,7 +46,8 @@ async fn figures_are_measured_alone_and_beside_a_baseline() -> anyhow::Result<()
 }
 
 #[tokio::test]
-async fn figures_are_measured_on_grown_overloaded_and_distant_chains() -> anyhow::Result<()> {
+async fn the_benchmark_measures_large_overloaded_and_high_latency_chains_backfill_and_restore()
+-> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let parts = ["grown", "overload", "distant", "backfill", "restore"];
     let table = figures(&directory.path().join("samples.jsonl"), &parts).await?;

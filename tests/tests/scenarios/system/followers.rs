@@ -40,7 +40,7 @@ use std::slice;
 
 use anyhow::{Context, bail, ensure};
 use axolotl_chain::{SnapshotAnswer, SnapshotRequest};
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_rpc::followers::protocol::{MAX_NEW_BLOCKS, METHOD, SyncRequest, decode, encode};
 use axolotl_tests::{
     Cluster, Load, Timers, checks, cluster::START, followers::Credentials, ports::free_port, wait,
@@ -81,7 +81,7 @@ async fn start_tls_gateway(
 }
 
 /// Sends transfers until the chain is [`LONG`].
-async fn grow(node: &JsonRpc) -> anyhow::Result<()> {
+async fn grow(node: &JsonRpcClient) -> anyhow::Result<()> {
     let traffic = Load::start(slice::from_ref(node), 1).await?;
     traffic.unthrottle();
     checks::reach(node, LONG).await?;
@@ -89,17 +89,17 @@ async fn grow(node: &JsonRpc) -> anyhow::Result<()> {
 }
 
 /// Sends a request as a follower does; returns the encoded answer.
-async fn ask(node: &JsonRpc, request: &SyncRequest) -> anyhow::Result<String> {
+async fn ask(node: &JsonRpcClient, request: &SyncRequest) -> anyhow::Result<String> {
     Ok(node.get(METHOD, json!([encode(request), "test"])).await?)
 }
 
 /// Waits until a node serves a state that a new follower takes. Asking for one makes the node write a checkpoint.
-async fn wait_for_state(node: &JsonRpc) -> anyhow::Result<()> {
+async fn wait_for_state(node: &JsonRpcClient) -> anyhow::Result<()> {
     wait_for_state_from(node, STATE_SYNC_LAG).await.map(drop)
 }
 
 /// As [`wait_for_state`], for a state at height `lowest` or above. Returns its height.
-async fn wait_for_state_from(node: &JsonRpc, lowest: u64) -> anyhow::Result<u64> {
+async fn wait_for_state_from(node: &JsonRpcClient, lowest: u64) -> anyhow::Result<u64> {
     wait::until(&format!("a state at {}", node.url()), START, async || {
         let answer = ask(node, &SyncRequest::State(SnapshotRequest::Head(None))).await?;
         let answer: Option<SnapshotAnswer> = decode(&answer).context("an undecodable answer")?;

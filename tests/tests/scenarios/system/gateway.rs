@@ -11,8 +11,8 @@ use std::{
 use crate::open_files::raise_open_files;
 use anyhow::{Context, ensure};
 use axolotl_client::{
-    accounts::{Account, DEV_SECRETS},
-    json_rpc::JsonRpc,
+    accounts::{DEV_SECRETS, SigningAccount},
+    json_rpc::JsonRpcClient,
 };
 use axolotl_tests::{
     Cluster, checks,
@@ -52,9 +52,9 @@ async fn replace(cluster: &mut Cluster, label: &str) -> anyhow::Result<()> {
 
 /// Sends transfers as a wallet does, one after the other, until the file `stop` is there. Returns how many; no call may fail,
 /// and each transfer must use one nonce.
-async fn pay(gateway: &JsonRpc, stop: &Path) -> anyhow::Result<u64> {
-    let account = Account::dev(4);
-    let (address, to) = (account.address(), Account::random().address());
+async fn pay(gateway: &JsonRpcClient, stop: &Path) -> anyhow::Result<u64> {
+    let account = SigningAccount::dev(4);
+    let (address, to) = (account.address(), SigningAccount::random().address());
     let first = gateway.nonce(address).await?;
     let mut wallet = Ethers::new(gateway.url(), account)?;
     let mut sent = 0;
@@ -145,7 +145,7 @@ async fn a_node_that_hangs_or_crashes_is_skipped() -> anyhow::Result<()> {
 }
 
 /// Times one call after the other; returns the median.
-async fn median(node: &JsonRpc) -> anyhow::Result<Duration> {
+async fn median(node: &JsonRpcClient) -> anyhow::Result<Duration> {
     let mut times = Vec::with_capacity(TIMED);
     for _ in 0..TIMED {
         let begun = Instant::now();
@@ -165,7 +165,7 @@ struct Rate {
 }
 
 /// Measures the process behind an address.
-async fn rate(node: &JsonRpc, pid: u32) -> anyhow::Result<Rate> {
+async fn rate(node: &JsonRpcClient, pid: u32) -> anyhow::Result<Rate> {
     let (began, cpu) = (Instant::now(), processes::cpu_time(pid)?);
     let clients = (0..16).map(|_| {
         let node = node.clone();

@@ -10,7 +10,7 @@ use crate::open_files::raise_open_files;
 use alloy_consensus::TxEip1559;
 use alloy_primitives::{TxKind, hex};
 use anyhow::{Context, ensure};
-use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
+use axolotl_client::{accounts::SigningAccount, json_rpc::JsonRpcClient};
 use axolotl_tests::{Cluster, checks, cluster::START, load::FEES, processes, wait};
 use futures::{SinkExt, StreamExt};
 use parking_lot::Mutex;
@@ -30,13 +30,13 @@ const IDLE_MEMORY: u64 = 60;
 type Seen = Arc<Mutex<Vec<Value>>>;
 
 /// Sends a transaction that logs, and waits until it is in a block.
-async fn log(gateway: &JsonRpc, account: &Account) -> anyhow::Result<()> {
+async fn log(gateway: &JsonRpcClient, account: &SigningAccount) -> anyhow::Result<()> {
     let signed = account.sign(TxEip1559 {
         chain_id: gateway.chain_id().await?,
         nonce: gateway.pending_nonce(account.address()).await?,
         gas_limit: 100_000,
-        max_fee_per_gas: FEES.max_fee,
-        max_priority_fee_per_gas: FEES.tip,
+        max_fee_per_gas: FEES.max_fee_per_gas,
+        max_priority_fee_per_gas: FEES.max_priority_fee_per_gas,
         to: TxKind::Create,
         input: LOGS.into(),
         ..TxEip1559::default()
@@ -44,14 +44,14 @@ async fn log(gateway: &JsonRpc, account: &Account) -> anyhow::Result<()> {
     gateway.send_raw(&signed.raw).await?;
     wait::until("a receipt", START, async || {
         let receipt = gateway.receipt(signed.hash).await?;
-        ensure!(receipt.context("no receipt yet")?.success, "it failed");
+        ensure!(receipt.context("no receipt yet")?.is_success, "it failed");
         Ok(())
     })
     .await
 }
 
 /// Subscribes to blocks and logs; returns what is reported, in this order.
-async fn subscribe(gateway: &JsonRpc) -> anyhow::Result<(Seen, Seen)> {
+async fn subscribe(gateway: &JsonRpcClient) -> anyhow::Result<(Seen, Seen)> {
     let url = gateway.url().replace("http://", "ws://");
     let (mut socket, _) = connect_async(url).await?;
     let call = |id: u8, params: Value| json!({ "jsonrpc": "2.0", "id": id, "method": "eth_subscribe", "params": params });
@@ -87,7 +87,7 @@ async fn a_subscriber_gets_everything_once_while_each_node_is_killed() -> anyhow
     let gateway = cluster.start_gateway().await?;
     let (heads, logs) = subscribe(&gateway).await?;
     let first = gateway.block_number().await? + 1;
-    let account = Account::dev(2);
+    let account = SigningAccount::dev(2);
     for label in cluster.labels()? {
         cluster.kill(&label).await?;
         for _ in 0..SENT {

@@ -16,7 +16,8 @@ const QUIET_MS: u64 = 11_000;
 const WITHIN_A_BLOCK: Duration = Duration::from_secs(55);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rare_blocks_hide_no_failure_and_exits_shorten_the_veto() -> anyhow::Result<()> {
+async fn an_idle_chain_detects_failures_and_validator_exits_shorten_the_wait_before_recovery()
+-> anyhow::Result<()> {
     // The full veto outlasts every deadline here.
     let timing = json!({ "emptyBlockIntervalMs": 60_000, "sealVetoMs": 170_000 });
     let mut cluster = Cluster::start_with_timing(4, Timers::Short, timing).await?;

@@ -108,7 +108,8 @@ async fn live(fixed_seed: u64) -> anyhow::Result<()> {
 ///
 /// The second restore returns to the first timeline, and abandons the second, which has higher blocks and epochs.
 #[tokio::test]
-async fn a_site_is_restored_twice_from_one_archive() -> anyhow::Result<()> {
+async fn a_chain_that_loses_every_disk_twice_is_restored_both_times_from_one_backup_archive()
+-> anyhow::Result<()> {
     let (mut steps, count) = (Steps::new(8), if soak() { 7 } else { 1 });
     let mut site = Site::start(Deployment {
         managed: true,
@@ -137,16 +138,19 @@ async fn bad_disks_heal_under_load() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn first_seed() -> anyhow::Result<()> {
+async fn a_random_deployment_survives_random_operations_and_faults_with_seed_1()
+-> anyhow::Result<()> {
     live(1).await
 }
 
 #[tokio::test]
-async fn second_seed() -> anyhow::Result<()> {
+async fn a_random_deployment_survives_random_operations_and_faults_with_seed_2()
+-> anyhow::Result<()> {
     live(2).await
 }
 
 #[tokio::test]
-async fn third_seed() -> anyhow::Result<()> {
+async fn a_random_deployment_survives_random_operations_and_faults_with_seed_3()
+-> anyhow::Result<()> {
     live(3).await
 }

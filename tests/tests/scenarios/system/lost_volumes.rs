@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::{Context, bail, ensure};
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_common::{
     Epoch, PublicKey, SignedRecord,
     membership::RecordKind,
@@ -124,7 +124,8 @@ async fn two_wiped_volumes_of_four_do_not_count_as_survivors() -> anyhow::Result
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_lost_logs_of_four_do_not_count_as_survivors() -> anyhow::Result<()> {
+async fn two_of_four_validators_that_lost_their_consensus_logs_sign_nothing_and_count_as_lost()
+-> anyhow::Result<()> {
     let mut hands = Hands::start(4).await?;
     let traffic = Load::start(&hands.cluster.rpcs()?, 2).await?;
     traffic.wait_for_more(10, AGAIN).await?;
@@ -302,7 +303,7 @@ async fn one_key_in_two_processes_without_a_registry_forks_nothing() -> anyhow::
     let mut clients = hands.cluster.rpcs()?;
     checks::all_present(&clients, &acknowledged).await?;
     // The copy may be behind; what it has is the same.
-    clients.push(JsonRpc::new(
+    clients.push(JsonRpcClient::new(
         &format!("http://127.0.0.1:{}", twin.rpc),
         CALL,
     )?);

@@ -9,15 +9,15 @@ use std::{
 use alloy_primitives::{B256, U256};
 use anyhow::ensure;
 use axolotl_client::{
-    accounts::{Account, DEV_SECRETS},
-    json_rpc::{JsonRpc, RpcError},
+    accounts::{DEV_SECRETS, SigningAccount},
+    json_rpc::{JsonRpcClient, RpcError},
 };
 use axolotl_common::{
     KeyPair, Member, NodeId, PublicKey, VolumeId,
     genesis::{AxolotlGenesis, GenesisDocument, dev_genesis},
 };
 use axolotl_ledger::{
-    Role, TransactionError,
+    AccountRole, TransactionError,
     permissions::{PERMISSIONS_ADDRESS, permissions_code},
 };
 use axolotl_tests::{
@@ -71,10 +71,10 @@ fn permissions() -> Value {
     let listed = (0..DEV_SECRETS.len()).filter(|index| *index != UNLISTED_ACCOUNT);
     let roles = listed.map(|index| {
         let role = match index {
-            0 => Role::Administrator,
-            _ => Role::Deployer,
+            0 => AccountRole::Administrator,
+            _ => AccountRole::Deployer,
         };
-        let slot = Account::dev(index).address().into_word().to_string();
+        let slot = SigningAccount::dev(index).address().into_word().to_string();
         (slot, json!(B256::with_last_byte(role as u8)))
     });
     json!({
@@ -98,8 +98,8 @@ fn genesis(validators: &[Member]) -> anyhow::Result<Value> {
 }
 
 /// A node refuses who has no role: in the block of the liar, then in its pool.
-async fn refuses_the_unlisted(node: &HandNode, rpc: &JsonRpc) -> anyhow::Result<()> {
-    let account = Account::dev(UNLISTED_ACCOUNT);
+async fn refuses_the_unlisted(node: &HandNode, rpc: &JsonRpcClient) -> anyhow::Result<()> {
+    let account = SigningAccount::dev(UNLISTED_ACCOUNT);
     let sender = account.address();
     let why = TransactionError::SenderNotPermitted { sender }.to_string();
     let log = node.data.with_extension("log");
@@ -159,8 +159,8 @@ async fn three_honest_validators_continue_and_report_a_proposer_that_lies() -> a
             .extend(more.map(|(name, value)| (name.to_owned(), value)));
         pids.push(cluster.start_hand(node)?);
     }
-    let rpc = |node: &HandNode| JsonRpc::new(&format!("http://127.0.0.1:{}", node.rpc), CALL);
-    let rpcs: Vec<JsonRpc> = nodes.iter().map(rpc).collect::<Result<_, _>>()?;
+    let rpc = |node: &HandNode| JsonRpcClient::new(&format!("http://127.0.0.1:{}", node.rpc), CALL);
+    let rpcs: Vec<JsonRpcClient> = nodes.iter().map(rpc).collect::<Result<_, _>>()?;
     for rpc in &rpcs {
         let what = format!("an answer of {}", rpc.url());
         wait::until(&what, FINAL, async || Ok(rpc.block_number().await?)).await?;

@@ -8,9 +8,9 @@ use std::{
 
 use alloy_primitives::B256;
 use anyhow::{Context, ensure};
-use axolotl_bench::{LoadArgs, Report, fill::BlockWriter, measure};
+use axolotl_bench::{BenchRunReport, LoadArgs, fill::BlockWriter, measure};
 use axolotl_chain::Chain;
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_common::{FinalityProof, Height, KeyPair, PublicKey};
 use axolotl_ledger::BlockAttributes;
 use axolotl_storage::DataDir;
@@ -49,7 +49,7 @@ struct Bench {
 }
 
 /// Runs the bench; everything that it offers must become final.
-async fn bench(cluster: &Cluster, arguments: &str) -> anyhow::Result<Report> {
+async fn bench(cluster: &Cluster, arguments: &str) -> anyhow::Result<BenchRunReport> {
     let url = cluster.registry_url();
     let fixed = ["bench", "--registry-url", &url];
     let arguments = fixed.iter().copied().chain(arguments.split_whitespace());
@@ -117,7 +117,7 @@ async fn every_workload_becomes_final() -> anyhow::Result<()> {
 
 /// Subscribes to new heads and then reads nothing for a minute; returns what the node has sent until it closed the
 /// connection.
-async fn read_nothing(node: &JsonRpc) -> anyhow::Result<String> {
+async fn read_nothing(node: &JsonRpcClient) -> anyhow::Result<String> {
     let address = node.url().trim_start_matches("http://");
     let mut stream = TcpStream::connect(address).await?;
     let hello = "GET / HTTP/1.1\r\nhost: x\r\nconnection: upgrade\r\nupgrade: websocket\r\n\
@@ -164,7 +164,8 @@ async fn every_subscriber_receives_everything_once_and_a_silent_one_is_disconnec
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_interrupted_search_reports_its_steps() -> anyhow::Result<()> {
+async fn an_interrupted_benchmark_search_for_the_maximum_rate_reports_its_completed_steps()
+-> anyhow::Result<()> {
     let cluster = Cluster::start(4).await?;
     let plot = cluster.home().join("steps.svg");
     let mut search = Command::new(binaries::axolotl()?)
@@ -211,8 +212,8 @@ fn write_again(real: &Chain, copy: &BlockWriter, keys: &[KeyPair]) -> anyhow::Re
         let key_of = |(signer, _): &(PublicKey, _)| keys.get(signer).map(|key| (*key).clone());
         let signers: Option<Vec<KeyPair>> = certificate.signatures.iter().map(key_of).collect();
         let attributes = BlockAttributes {
-            timestamp: block.header.timestamp,
-            builder: block.builder(),
+            timestamp_secs: block.header.timestamp,
+            builder_key: block.builder(),
             requests: block.requests.clone(),
         };
         copy.append(
@@ -226,7 +227,8 @@ fn write_again(real: &Chain, copy: &BlockWriter, keys: &[KeyPair]) -> anyhow::Re
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn written_blocks_match_those_of_a_four_node_cluster() -> anyhow::Result<()> {
+async fn blocks_from_the_offline_block_writer_match_those_of_a_four_node_cluster()
+-> anyhow::Result<()> {
     let mut cluster = Cluster::start(4).await?;
     let client = cluster.rpc("node1")?;
     while client.block_number().await? < COMPARED {
@@ -262,7 +264,7 @@ async fn written_blocks_match_those_of_a_four_node_cluster() -> anyhow::Result<(
 }
 
 /// Searches the logs of the whole chain: of one contract with one topic, the same in vain, of one contract, and all.
-async fn search_logs(node: &JsonRpc) -> anyhow::Result<()> {
+async fn search_logs(node: &JsonRpcClient) -> anyhow::Result<()> {
     let contract = |more: Value| json!({ "fromBlock": "0x0", "address": CONTRACT, "topics": more });
     // Every second block has a log, and the slots take turns.
     let all = FILLED_BLOCKS as usize / 2;
@@ -287,14 +289,14 @@ async fn search_logs(node: &JsonRpc) -> anyhow::Result<()> {
 }
 
 /// Half of the time in which transfers become final, with and without 50 traces at once that only their limit ends.
-async fn trace_beside_transfers(nodes: &[JsonRpc]) -> anyhow::Result<()> {
+async fn trace_beside_transfers(nodes: &[JsonRpcClient]) -> anyhow::Result<()> {
     let (traced, others) = nodes.split_last().context("no nodes")?;
     let transfers = Honest::start(others, START).await?;
     wait::span(TRACED).await;
     let alone = transfers.stop().await?.percentile(50);
 
     // All wait for the same places, so that the last ones are answered late.
-    let traced = JsonRpc::new(traced.url(), START)?;
+    let traced = JsonRpcClient::new(traced.url(), START)?;
     let to = "0x00000000000000000000000000000000000000c1";
     // JUMPDEST, PUSH0, JUMP
     let code = json!({ to: { "code": "0x5b5f56" } });
@@ -334,9 +336,12 @@ async fn nodes_continue_a_filled_chain() -> anyhow::Result<()> {
         old.push(block.await?);
     }
     ensure!(old.iter().all(|block| *block == old[0]), "{old:?}");
-    ensure!(old[0].transactions.len() == 1, "{:?}", old[0]);
-    let receipt = clients[1].receipt(old[0].transactions[0]).await?;
-    ensure!(receipt.is_some_and(|receipt| receipt.success), "no receipt");
+    ensure!(old[0].transaction_hashes.len() == 1, "{:?}", old[0]);
+    let receipt = clients[1].receipt(old[0].transaction_hashes[0]).await?;
+    ensure!(
+        receipt.is_some_and(|receipt| receipt.is_success),
+        "no receipt"
+    );
     let next = load::transact(&clients[0], 0, START).await?;
     ensure!(next.block_number > blocks, "{next:?}");
     search_logs(&clients[2]).await?;

@@ -6,7 +6,7 @@ mod retiring;
 use std::{fs, slice};
 
 use anyhow::{Context, ensure};
-use axolotl_client::json_rpc::{JsonRpc, RpcError};
+use axolotl_client::json_rpc::{JsonRpcClient, RpcError};
 use axolotl_common::{
     membership::RecordKind,
     registry_api::{MembershipResponse, ZoneLossEffect},
@@ -103,7 +103,7 @@ impl Migration {
         let last = history.block(origin - 1).await?.context("no old head")?;
         let first = dao.app.rpc.block(origin).await?.context("no genesis")?;
         ensure!(
-            first.parent == last.hash && first.timestamp >= last.timestamp,
+            first.parent_hash == last.hash && first.timestamp >= last.timestamp,
             "{first:?} follows {last:?}"
         );
         let migration = Self {
@@ -148,7 +148,7 @@ impl Migration {
     }
 
     /// Points the application at another address of the new chain, and checks it there.
-    pub(super) async fn check_at(&mut self, entry_point: &JsonRpc) -> anyhow::Result<()> {
+    pub(super) async fn check_at(&mut self, entry_point: &JsonRpcClient) -> anyhow::Result<()> {
         self.move_application(entry_point).await?;
         self.check().await
     }
@@ -156,13 +156,13 @@ impl Migration {
     /// The same after [`Self::stop_old_node`].
     pub(super) async fn check_without_old_node_at(
         &mut self,
-        entry_point: &JsonRpc,
+        entry_point: &JsonRpcClient,
     ) -> anyhow::Result<()> {
         self.move_application(entry_point).await?;
         self.check_without_old_node().await
     }
 
-    async fn move_application(&mut self, entry_point: &JsonRpc) -> anyhow::Result<()> {
+    async fn move_application(&mut self, entry_point: &JsonRpcClient) -> anyhow::Result<()> {
         checks::reach(entry_point, self.dao.app.rpc.block_number().await?).await?;
         self.dao.app.rpc = entry_point.clone();
         Ok(())
@@ -277,12 +277,13 @@ async fn move_and_survive(source: Source, old_origin: u64) -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_chain_that_is_read_by_rpc_keeps_every_answer() -> anyhow::Result<()> {
+async fn a_chain_migrated_over_rpc_gives_the_same_answers_as_the_old_chain() -> anyhow::Result<()> {
     Box::pin(move_and_survive(Source::Rpc, 0)).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dumped_chain_keeps_every_answer_at_a_high_origin() -> anyhow::Result<()> {
+async fn a_chain_migrated_from_a_dump_at_a_large_height_gives_the_same_answers_as_the_old_chain()
+-> anyhow::Result<()> {
     Box::pin(move_and_survive(Source::Dump, HIGH_ORIGIN)).await
 }
 
@@ -304,7 +305,7 @@ async fn up_warns_of_development_keys_and_missing_history() -> anyhow::Result<()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_explorer_crosses_the_origin() -> anyhow::Result<()> {
+async fn the_explorer_shows_blocks_from_before_and_after_a_migration() -> anyhow::Result<()> {
     let environment = python::environment().await?;
     let mut moved = Box::pin(Migration::perform(Source::Dump, HIGH_ORIGIN, 1)).await?;
     moved.dao.transfer_and_check_votes().await?;
@@ -334,7 +335,8 @@ async fn the_explorer_crosses_the_origin() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_join_by_state_sync_and_from_a_snapshot_at_a_high_origin() -> anyhow::Result<()> {
+async fn nodes_join_by_state_sync_and_from_a_snapshot_on_a_chain_whose_first_block_is_far_above_0()
+-> anyhow::Result<()> {
     let edit = |template: &mut Value| files::set_origin(template, HIGH_ORIGIN);
     let mut shell = Shell(Cluster::start_with_template(1, Timers::Short, edit).await?);
     let validator = shell.0.rpc("node1")?;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use alloy_primitives::Address;
 use anyhow::ensure;
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_common::registry_api::{NodeStatus, ReadLoad, Role, StatusResponse};
 use axolotl_tests::{Cluster, Options, cluster::START, monitoring::Monitoring, wait};
 use tokio::{task::JoinSet, time::sleep};
@@ -19,7 +19,7 @@ const CLIENTS: usize = 3;
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// Reads until the task is dropped.
-async fn read(client: JsonRpc) -> anyhow::Result<()> {
+async fn read(client: JsonRpcClient) -> anyhow::Result<()> {
     loop {
         client.balance(Address::ZERO).await?;
         // More would keep the processors from the nodes.

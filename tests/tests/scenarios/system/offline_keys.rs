@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
-use axolotl_client::accounts::Account;
+use axolotl_client::accounts::SigningAccount;
 use axolotl_common::{
     Epoch,
     registry_api::{
@@ -98,7 +98,8 @@ async fn heals(cluster: &mut Cluster) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_chain_heals_alone_and_grows_with_approval() -> anyhow::Result<()> {
+async fn a_chain_with_offline_keys_heals_without_approval_but_waits_for_approval_to_add_a_validator()
+-> anyhow::Result<()> {
     let mut cluster = start(&[]).await?;
     // One holder has lost the key: the others are enough, as the genesis says.
     std::fs::remove_file(cluster.home().join("offline2.key"))?;
@@ -141,10 +142,11 @@ async fn a_chain_heals_alone_and_grows_with_approval() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_approval_a_chain_grows_after_the_delay() -> anyhow::Result<()> {
+async fn without_offline_key_approval_a_validator_is_added_only_after_the_change_delay()
+-> anyhow::Result<()> {
     let delay = Duration::from_secs(rounds(20, 120) as u64);
     let seconds = format!("{}s", delay.as_secs());
-    let funds = format!("{}=1000ether", Account::dev(0).address());
+    let funds = format!("{}=1000ether", SigningAccount::dev(0).address());
     let cluster = start(&["--change-delay", &seconds, "--fund", &funds]).await?;
     // Records expire by height, so blocks must pass meanwhile.
     let traffic = Load::start(&cluster.rpcs()?, 1).await?;
@@ -201,7 +203,8 @@ async fn appoint_successor(cluster: &mut Cluster, genesis: &str) -> anyhow::Resu
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_successor_of_a_stolen_key_heals_the_chain() -> anyhow::Result<()> {
+async fn a_registry_whose_new_authority_key_replaces_a_stolen_one_heals_the_chain()
+-> anyhow::Result<()> {
     let mut cluster = start(&[]).await?;
     let genesis = genesis_of(&cluster, "node1");
     cluster.kill_registry().await?;
@@ -285,7 +288,8 @@ async fn asks_for_approvals(cluster: &Cluster, request: &Value) -> anyhow::Resul
 /// The authority's key is stolen while two of four validators are gone for good: the holders of the offline keys
 /// appoint another authority, and accept that blocks may be lost.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_successor_of_a_stolen_key_recovers_a_lost_quorum() -> anyhow::Result<()> {
+async fn a_registry_whose_new_authority_key_replaces_a_stolen_one_recovers_a_lost_quorum()
+-> anyhow::Result<()> {
     let mut cluster = start(&[]).await?;
     cluster.refresh().await?;
     let validators = cluster.validators().await?;
@@ -358,7 +362,8 @@ async fn only_the_holders_of_the_offline_keys_accept_a_loss_of_data() -> anyhow:
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restored_registry_takes_over_only_with_an_appointment() -> anyhow::Result<()> {
+async fn a_restored_registry_takes_over_only_with_a_fresh_authorisation_by_the_offline_keys()
+-> anyhow::Result<()> {
     let mut cluster = start(&[]).await?;
     let key = cluster
         .get::<MembershipResponse>("/membership")

@@ -31,7 +31,8 @@ async fn barred_validators_sign_nothing_and_are_reported() -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn validators_with_old_clocks_sign_nothing_and_are_reported() -> anyhow::Result<()> {
+async fn replaced_validators_restored_with_old_clocks_sign_nothing_and_are_reported()
+-> anyhow::Result<()> {
     return_from_snapshots(Some(Obstacle::Clock)).await
 }
 

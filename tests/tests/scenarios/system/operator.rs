@@ -220,7 +220,7 @@ async fn destroy_processes(host: &Shell, labels: &[String]) -> anyhow::Result<()
 }
 
 #[tokio::test]
-async fn daily_work_on_processes() -> anyhow::Result<()> {
+async fn everyday_operator_commands_work_on_a_chain_of_local_processes() -> anyhow::Result<()> {
     isolation::run(async || {
         let (host, _) = processes("").await?;
         daily_work(&host, "./axolotl-next", async |labels| {
@@ -232,7 +232,7 @@ async fn daily_work_on_processes() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn daily_work_on_a_remote_chain() -> anyhow::Result<()> {
+async fn everyday_operator_commands_work_on_a_remote_chain() -> anyhow::Result<()> {
     isolation::run(async || {
 let (host, release) = processes("TLS_PORT=9443 READ_TOKEN_FILE=$PWD/read BACKUP_PASSWORD_FILE=$PWD/password").await?;
 let laptop = Shell::new(&[("AXOLOTL_CONFIG", "~/remote.toml")])?;
@@ -247,7 +247,7 @@ daily_work(&laptop, &release, async |labels| destroy_processes(&host, labels).aw
 }
 
 #[tokio::test]
-async fn daily_work_on_containers() -> anyhow::Result<()> {
+async fn everyday_operator_commands_work_on_a_chain_of_containers() -> anyhow::Result<()> {
     let cluster = DockerCluster::prepare(&[]).await?;
     let mut shell = Shell::new(&[("AXOLOTL_HOME", "chain")])?;
     shell
@@ -328,7 +328,8 @@ shell.says(0, &balance, " 5").await
 }
 
 #[tokio::test]
-async fn up_keeps_its_ports_and_no_descriptor_in_a_long_path() -> anyhow::Result<()> {
+async fn up_remembers_its_ports_leaks_no_file_descriptor_and_works_in_a_long_home_path()
+-> anyhow::Result<()> {
     isolation::run(async || {
 let shell = Shell::without_docker()?;
 let home = format!("{}/first chain", "Shared Documents ".repeat(8));

@@ -7,8 +7,8 @@ use std::time::Duration;
 use alloy_primitives::U256;
 use anyhow::{bail, ensure};
 use axolotl_client::{
-    accounts::Account,
-    json_rpc::{JsonRpc, RpcError},
+    accounts::SigningAccount,
+    json_rpc::{JsonRpcClient, RpcError},
 };
 use axolotl_tests::{Cluster, checks, load::FEES, wait};
 use futures::{StreamExt, TryStreamExt, stream};
@@ -20,7 +20,7 @@ const SENDERS: usize = 10;
 
 /// The development accounts as clients of a gateway.
 struct Senders {
-    gateway: JsonRpc,
+    gateway: JsonRpcClient,
     chain_id: u64,
     nonces: [u64; SENDERS],
 }
@@ -28,7 +28,7 @@ struct Senders {
 impl Senders {
     /// Signs `count` transfers, by the first `senders` accounts in turn.
     fn sign(&mut self, senders: usize, count: usize) -> Vec<Value> {
-        let accounts: Vec<_> = (0..senders).map(Account::dev).collect();
+        let accounts: Vec<_> = (0..senders).map(SigningAccount::dev).collect();
         let sign = |from: usize| {
             let (account, nonce) = (&accounts[from], self.nonces[from]);
             self.nonces[from] += 1;
@@ -73,7 +73,10 @@ impl Senders {
     async fn all_mined(&self) -> anyhow::Result<()> {
         wait::until("all transfers to be mined", DEADLINE, async || {
             for (from, signed) in self.nonces.into_iter().enumerate() {
-                let mined = self.gateway.nonce(Account::dev(from).address()).await?;
+                let mined = self
+                    .gateway
+                    .nonce(SigningAccount::dev(from).address())
+                    .await?;
                 ensure!(mined == signed, "sender {from}: {mined} of {signed}");
             }
             Ok(())
@@ -86,7 +89,7 @@ impl Senders {
 async fn bursts_pass_and_overload_is_refused_without_failover_or_loss() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(4).await?;
     let url = cluster.start_gateway().await?.url().to_owned();
-    let gateway = JsonRpc::new(&url, DEADLINE)?;
+    let gateway = JsonRpcClient::new(&url, DEADLINE)?;
     let mut senders = Senders {
         chain_id: gateway.chain_id().await?,
         gateway,

@@ -87,7 +87,7 @@ pub(super) fn at(page: &str, step: &Step) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn four_machines_without_a_registry() -> anyhow::Result<()> {
+async fn the_documented_setup_of_four_machines_without_a_registry_works() -> anyhow::Result<()> {
     let mut machines = Machines::connect(&[1, 2, 3, 4, 5]).await?;
     for step in section(OWN, "Without a registry")? {
         let mark = step.mark.as_deref().unwrap_or_default();
@@ -176,7 +176,8 @@ async fn join_like_the_first(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn four_machines_with_a_registry_for_discovery() -> anyhow::Result<()> {
+async fn the_documented_setup_of_four_machines_with_a_registry_for_discovery_works()
+-> anyhow::Result<()> {
     let mut machines = Machines::connect(&[1, 2, 3, 4, 5, 6, 9]).await?;
     let steps = section(OWN, "With a registry for discovery")?;
     for step in &steps {
@@ -208,7 +209,8 @@ async fn four_machines_with_a_registry_for_discovery() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn four_machines_with_a_registry_and_accounts_of_their_own() -> anyhow::Result<()> {
+async fn the_documented_setup_of_four_machines_with_a_registry_and_custom_accounts_works()
+-> anyhow::Result<()> {
     let mut machines = Machines::connect(&[1, 2, 3, 4, 5, 6, 8, 9]).await?;
     let mut registry = String::new();
     for step in &section(OWN, "With a registry, and accounts of your own")? {

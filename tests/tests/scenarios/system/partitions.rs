@@ -118,7 +118,8 @@ async fn agree(machines: &Machines, numbers: &[u8], transfers: u32) -> anyhow::R
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_network_in_two_halves_goes_on_on_one_side_at_most() -> anyhow::Result<()> {
+async fn after_an_even_network_split_only_the_registrys_side_continues_and_the_other_rejoins()
+-> anyhow::Result<()> {
     let mut machines = four(&[5, 6]).await?;
     join(&mut machines, &[5, 6]).await?;
     for label in ["node5", "node6"] {
@@ -163,7 +164,8 @@ async fn a_network_in_two_halves_goes_on_on_one_side_at_most() -> anyhow::Result
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn validators_that_only_the_registry_reaches_are_left_alone() -> anyhow::Result<()> {
+async fn validators_cut_off_from_each_other_but_not_from_the_registry_trigger_no_recovery()
+-> anyhow::Result<()> {
     let machines = four(&[]).await?;
     machines.part(&[1, 2, 3, 4], true).await?;
     machines.run(1, &format!("{SEND} --no-wait")).await?;

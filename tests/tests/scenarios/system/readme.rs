@@ -92,7 +92,7 @@ fn has_lines(said: &str, expected: &str) -> anyhow::Result<()> {
 }
 
 #[test]
-fn both_languages_have_the_same_commands() -> anyhow::Result<()> {
+fn the_english_and_vietnamese_readmes_have_the_same_commands() -> anyhow::Result<()> {
     let typed = |name: &str| -> anyhow::Result<Vec<(Option<String>, String)>> {
         let steps = readme(name)?;
         let typed = steps

@@ -7,7 +7,7 @@ use std::{
 
 use alloy_primitives::B256;
 use anyhow::{Context, ensure};
-use axolotl_client::json_rpc::{JsonRpc, quantity};
+use axolotl_client::json_rpc::{JsonRpcClient, quantity};
 use axolotl_common::registry_api::{NodeStatus, StatusResponse};
 use axolotl_tests::{
     Acknowledged,
@@ -93,8 +93,8 @@ fn trusting(sent: &Acknowledged) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn proofs_verify_across_a_replacement_and_a_recovery_at_a_high_origin() -> anyhow::Result<()>
-{
+async fn receipt_proofs_verify_across_validator_replacement_and_recovery_with_a_nonzero_genesis_height()
+-> anyhow::Result<()> {
     let (shell, mut template) = (Shell::new()?, files::dev_template());
     files::set_origin(&mut template, files::HIGH_ORIGIN);
     // With a large genesis, successors join by state sync.
@@ -117,7 +117,7 @@ async fn proofs_verify_across_a_replacement_and_a_recovery_at_a_high_origin() ->
         .await?;
     ensure!(log.contains(COPIED), "it did not join by state sync");
     let second = load::transact(&gateway, 0, START).await?;
-    let direct = JsonRpc::new(&successor.rpc_url, CALL)?;
+    let direct = JsonRpcClient::new(&successor.rpc_url, CALL)?;
     for (sent, is_after) in [(&first, false), (&second, true)] {
         wait::until("the successor to hold the block", START, async || {
             direct.receipt(sent.hash).await?.context("no receipt")
@@ -156,7 +156,8 @@ async fn proofs_verify_across_a_replacement_and_a_recovery_at_a_high_origin() ->
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_a_trusted_block_exposes_a_receipt_that_a_restore_abandoned() -> anyhow::Result<()> {
+async fn the_proof_of_a_receipt_discarded_by_a_restore_fails_only_against_a_trusted_block()
+-> anyhow::Result<()> {
     let shell = Shell::new()?;
     let gateway = shell.up(TO_DIRECTORY, "--nodes 1").await?;
     let genesis = shell.status().await?.genesis_hash.context("no genesis")?;

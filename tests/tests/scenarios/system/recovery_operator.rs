@@ -3,7 +3,7 @@
 use std::{fs, time::Duration};
 
 use anyhow::{Context, ensure};
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_common::{
     ChainId, ChainRef, Epoch, Height, PublicKey, SignedRecord,
     legacy::decode_promises,
@@ -77,7 +77,7 @@ async fn forced(cluster: &Cluster, number: Epoch) -> anyhow::Result<(SignedRecor
 }
 
 /// Waits until a node is in this epoch by this record.
-async fn follows(node: &JsonRpc, epoch: Epoch, hash: &str) -> anyhow::Result<()> {
+async fn follows(node: &JsonRpcClient, epoch: Epoch, hash: &str) -> anyhow::Result<()> {
     let what = format!("epoch {epoch} at {}", node.url());
     wait::until(&what, AGAIN, async || {
         let now = node.call("axolotl_getMembership", json!([])).await?;
@@ -101,7 +101,8 @@ fn authors(record: &SignedRecord) -> Vec<PublicKey> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn three_of_four_gone_for_good_wait_for_the_operator() -> anyhow::Result<()> {
+async fn losing_three_of_four_validators_halts_the_chain_until_the_operator_accepts_data_loss()
+-> anyhow::Result<()> {
     let mut cluster = Cluster::start_with(4, Timers::Short).await?;
     let validators = cluster.validators().await?;
     let (here, gone) = (&validators[..1], &validators[1..]);
@@ -161,7 +162,7 @@ async fn three_of_four_gone_for_good_wait_for_the_operator() -> anyhow::Result<(
     let mut late = cluster.hand("late")?;
     late.env.push(("ROLE".to_owned(), "observer".to_owned()));
     cluster.start_hand(&late)?;
-    let late = JsonRpc::new(&format!("http://127.0.0.1:{}", late.rpc), CALL)?;
+    let late = JsonRpcClient::new(&format!("http://127.0.0.1:{}", late.rpc), CALL)?;
     follows(&late, number, &hash).await?;
     let again = json!({ "epoch": number, "accept_data_loss": true });
     refuses(&cluster, &[(again, 409, "quorum_lives")]).await?;
@@ -323,7 +324,8 @@ async fn take_over(cluster: &mut Cluster, epoch: Epoch) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_registry_on_an_older_store_acts_again_after_a_take_over() -> anyhow::Result<()> {
+async fn a_registry_with_an_outdated_database_replaces_validators_only_after_an_operator_takeover()
+-> anyhow::Result<()> {
     let (mut cluster, traffic) = on_an_older_store(Meanwhile::Nothing).await?;
     says_so(&cluster).await?;
     let victim = does_nothing(&mut cluster, &traffic, Signal::KILL).await?;
@@ -424,11 +426,13 @@ async fn learns_of_it(meanwhile: Meanwhile) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_registry_on_a_store_from_before_a_recovery_learns_of_it() -> anyhow::Result<()> {
+async fn a_registry_with_an_outdated_database_learns_the_epoch_of_a_recovery_that_it_missed()
+-> anyhow::Result<()> {
     learns_of_it(Meanwhile::Recovery).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_registry_on_a_store_from_before_a_planned_change_learns_of_it() -> anyhow::Result<()> {
+async fn a_registry_with_an_outdated_database_learns_the_validator_change_that_it_missed()
+-> anyhow::Result<()> {
     learns_of_it(Meanwhile::Change).await
 }

@@ -4,7 +4,7 @@ use std::{fs, os::unix::fs::PermissionsExt, time::Duration};
 
 use alloy_primitives::U256;
 use anyhow::{Context, ensure};
-use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
+use axolotl_client::{accounts::SigningAccount, json_rpc::JsonRpcClient};
 use axolotl_common::{
     Epoch,
     registry_api::{AcceptedChangeResponse, EventKind, NodeSelfStatus, StatusResponse},
@@ -222,7 +222,8 @@ async fn an_empty_store_that_meets_a_chain_forms_no_second_one() -> anyhow::Resu
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_proves_the_epochs_to_a_new_store() -> anyhow::Result<()> {
+async fn a_rebuilt_registry_adopts_the_chain_using_the_epoch_records_from_a_snapshot()
+-> anyhow::Result<()> {
     let mut cluster = Cluster::start(4).await?;
     heals(&mut cluster).await?;
     let (client, pid) = (cluster.rpc("node1")?, cluster.pid("node4")?);
@@ -242,8 +243,8 @@ async fn a_snapshot_proves_the_epochs_to_a_new_store() -> anyhow::Result<()> {
 const BROKEN: &str = "#!/bin/sh\n[ \"$NODE_ID\" = node5 ] && exec /bin/sleep 600\nexit 1\n";
 
 /// Sends what a full pool refuses until its alert fires.
-async fn fill_pool(node: &JsonRpc, monitoring: &Monitoring) -> anyhow::Result<()> {
-    let (from, to) = (Account::dev(0), Account::dev(1).address());
+async fn fill_pool(node: &JsonRpcClient, monitoring: &Monitoring) -> anyhow::Result<()> {
+    let (from, to) = (SigningAccount::dev(0), SigningAccount::dev(1).address());
     // The nonce before it is missing: it cannot be in a block.
     let waits = from.transfer(node.chain_id().await?, 1, to, U256::from(1), load::FEES);
     wait::until("the alert about a full pool", AGAIN, async || {

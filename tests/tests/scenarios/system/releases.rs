@@ -21,7 +21,7 @@ use std::{
 
 use alloy_primitives::TxKind;
 use anyhow::{Context, bail, ensure};
-use axolotl_client::json_rpc::{JsonRpc, quantity};
+use axolotl_client::json_rpc::{JsonRpcClient, quantity};
 use axolotl_common::{
     Height, NodeId, Origin,
     registry_api::{GovernanceProposalState, RuntimeInfo, StatusResponse},
@@ -89,7 +89,7 @@ impl Released {
     }
 
     /// Waits until a node answers as the release did. One that has just joined is still fetching old blocks.
-    pub(super) async fn check_answers(&self, node: &JsonRpc) -> anyhow::Result<()> {
+    pub(super) async fn check_answers(&self, node: &JsonRpcClient) -> anyhow::Result<()> {
         let answers = fs::read(self.path().join("answers.json"))?;
         for (call, mut expected) in serde_json::from_slice::<Vec<(Vec<Value>, Value)>>(&answers)? {
             if let Some((_, size)) = CORRECTED_SIZES
@@ -133,9 +133,9 @@ impl Released {
         .map(drop)
     }
 
-    async fn start(&self) -> anyhow::Result<JsonRpc> {
+    async fn start(&self) -> anyhow::Result<JsonRpcClient> {
         self.script("start-auto-scaling.sh", &["--local"]).await?;
-        JsonRpc::new(GATEWAY, CALL)
+        JsonRpcClient::new(GATEWAY, CALL)
     }
 
     async fn stop(&self) -> anyhow::Result<()> {
@@ -193,7 +193,7 @@ async fn check_validators(home: &Released, numbers: [u64; 4]) -> anyhow::Result<
     })
     .await?;
     for label in &labels {
-        home.check_answers(&JsonRpc::new(&status.nodes[label].rpc_url, CALL)?)
+        home.check_answers(&JsonRpcClient::new(&status.nodes[label].rpc_url, CALL)?)
             .await?;
     }
     Ok(status)
@@ -214,7 +214,7 @@ async fn join_as_guest(home: &Released, token: &[u8]) -> anyhow::Result<()> {
         ])
         .current_dir(&dir)
         .spawn()?;
-    home.check_answers(&JsonRpc::new("http://127.0.0.1:7003", CALL)?)
+    home.check_answers(&JsonRpcClient::new("http://127.0.0.1:7003", CALL)?)
         .await?;
     let node = &status().await?.nodes[&"guest".parse::<NodeId>()?];
     ensure!(!node.is_approved_for_seat && !node.voting, "{node:?}");
@@ -249,32 +249,32 @@ async fn opens_and_heals(home: &Released) -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn the_chain_of_6eadb4c_opens_and_heals() -> anyhow::Result<()> {
+async fn a_chain_created_by_release_6eadb4c_opens_and_heals() -> anyhow::Result<()> {
     isolated("6eadb4c", opens_and_heals).await
 }
 
 #[tokio::test]
-async fn the_chain_of_c010081_opens_and_heals() -> anyhow::Result<()> {
+async fn a_chain_created_by_release_c010081_opens_and_heals() -> anyhow::Result<()> {
     isolated("c010081", opens_and_heals).await
 }
 
 #[tokio::test]
-async fn the_chain_of_d929e6dd_opens_and_heals() -> anyhow::Result<()> {
+async fn a_chain_created_by_release_d929e6dd_opens_and_heals() -> anyhow::Result<()> {
     isolated("d929e6dd", opens_and_heals).await
 }
 
 #[tokio::test]
-async fn the_chain_of_70c86ae8_opens_and_heals() -> anyhow::Result<()> {
+async fn a_chain_created_by_release_70c86ae8_opens_and_heals() -> anyhow::Result<()> {
     isolated("70c86ae8", opens_and_heals).await
 }
 
 #[tokio::test]
-async fn the_chain_of_3108214b_opens_and_heals() -> anyhow::Result<()> {
+async fn a_chain_created_by_release_3108214b_opens_and_heals() -> anyhow::Result<()> {
     isolated("3108214b", opens_and_heals).await
 }
 
 #[tokio::test]
-async fn the_chain_of_9baa8710_opens_and_heals() -> anyhow::Result<()> {
+async fn a_chain_created_by_release_9baa8710_opens_and_heals() -> anyhow::Result<()> {
     isolated("9baa8710", opens_and_heals).await
 }
 
@@ -288,7 +288,7 @@ async fn restores_and_continues(
         let options = "--home new --password-file backup.pass --old-site-is-off --accept-data-loss";
         home.shell(&format!("axolotl restore {source} {options}"))
             .await?;
-        let gateway = JsonRpc::new(GATEWAY, CALL)?;
+        let gateway = JsonRpcClient::new(GATEWAY, CALL)?;
         home.check_answers(&gateway).await?;
         if let Some(hash) = last {
             let block = gateway
@@ -322,7 +322,7 @@ async fn the_archive_of_9baa8710_restores_to_its_last_block() -> anyhow::Result<
 async fn archive_continues_without_an_alarm(release: &str) -> anyhow::Result<()> {
     isolated(release, async |home| {
         home.shell("BACKUP_URL=archive BACKUP_PASSWORD_FILE=backup.pass axolotl up --detach --home .").await?;
-        let sent = load::transact(&JsonRpc::new(GATEWAY, CALL)?, 2, START).await?;
+        let sent = load::transact(&JsonRpcClient::new(GATEWAY, CALL)?, 2, START).await?;
         wait::until("the scrub", START, async || {
             let archive = status().await?.backup_archive.context("no archive")?;
             ensure!(archive.last_verified_block.is_some() && archive.newest_restorable_height.is_some_and(|end| end.0 >= sent.block_number), "{archive:?}");
@@ -366,11 +366,12 @@ async fn a_backup_of_70c86ae8_restores() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn a_backup_of_d929e6dd_restores_and_names_what_it_lacks() -> anyhow::Result<()> {
+async fn a_backup_of_release_d929e6dd_restores_with_a_hint_about_the_settings_it_lacks()
+-> anyhow::Result<()> {
     isolated("d929e6dd", async |home| {
         let up = "axolotl up --detach --home new --from-snapshot backups/axolotl-* --password-file backup.pass --accept-data-loss";
         home.shell(&format!("{up} 2>up.log; grep 'axolotl up --spares' up.log")).await?;
-        let gateway = JsonRpc::new(GATEWAY, CALL)?;
+        let gateway = JsonRpcClient::new(GATEWAY, CALL)?;
         home.check_answers(&gateway).await?;
         load::transact(&gateway, 2, START).await.map(drop)
     })
@@ -379,14 +380,15 @@ async fn a_backup_of_d929e6dd_restores_and_names_what_it_lacks() -> anyhow::Resu
 
 /// That release saved no settings, so the operator must name them.
 #[tokio::test]
-async fn restore_takes_a_backup_of_d929e6dd_once_its_settings_are_named() -> anyhow::Result<()> {
+async fn a_backup_of_release_d929e6dd_is_restored_only_once_the_operator_passes_a_config_file()
+-> anyhow::Result<()> {
     isolated("d929e6dd", async |home| {
         let restore = "axolotl restore backups --home new --password-file backup.pass --old-site-is-off --accept-data-loss";
         let refusal = home.shell(restore).await.err().context("it was restored without its settings")?;
         ensure!(format!("{refusal:#}").contains("--config /dev/null"), "{refusal:#}");
         home.shell(&format!("{restore} --config /dev/null")).await?;
         check_validators(home, [1, 2, 3, 4]).await?;
-        load::transact(&JsonRpc::new(GATEWAY, CALL)?, 2, START).await.map(drop)
+        load::transact(&JsonRpcClient::new(GATEWAY, CALL)?, 2, START).await.map(drop)
     })
     .await
 }
@@ -402,7 +404,7 @@ home.shell("cp -rL fixture archive").await?;
 home.shell("axolotl restore archive --home new --password-file pass --old-site-is-off --accept-data-loss").await?;
 let balance = "axolotl balance --home new 0x000000000000000000000000000000000000dEaD";
 home.shell(&format!("{balance} | grep ' 5$'")).await?;
-let refusal = JsonRpc::new(GATEWAY, CALL)?.block_number().await.err().context("it is open")?;
+let refusal = JsonRpcClient::new(GATEWAY, CALL)?.block_number().await.err().context("it is open")?;
 ensure!(refusal.to_string().contains("token"), "{refusal}");
 ensure!(status().await?.epoch.0 == 576);
 Ok(())
@@ -419,7 +421,7 @@ async fn packs_of_format_1_bring_their_receipts_back() -> anyhow::Result<()> {
         fs::write(home.path().join("pass"), "archive with packs")?;
         home.shell("cp -rL fixture archive").await?;
         home.shell("axolotl restore archive --home new --password-file pass --old-site-is-off --accept-data-loss").await?;
-        let receipts = JsonRpc::new(GATEWAY, CALL)?.call("eth_getBlockReceipts", json!(["0x2"])).await?;
+        let receipts = JsonRpcClient::new(GATEWAY, CALL)?.call("eth_getBlockReceipts", json!(["0x2"])).await?;
         ensure!(receipts[0]["to"] == "0x000000000000000000000000000000000000dead", "{receipts}");
         Ok(())
     })
@@ -428,8 +430,8 @@ async fn packs_of_format_1_bring_their_receipts_back() -> anyhow::Result<()> {
 
 /// Its store is in etcd, node5 is org4's spare, and a new key for org1 waits for the owners.
 #[tokio::test]
-async fn the_owned_chain_of_d929e6dd_finishes_its_proposal_opts_in_and_heals() -> anyhow::Result<()>
-{
+async fn a_consortium_chain_of_release_d929e6dd_finishes_a_proposal_adopts_a_charter_and_heals()
+-> anyhow::Result<()> {
     isolated("d929e6dd-owned", async |home| {
         // An outgoing connection could otherwise take one of the nodes' fixed ports first.
         home.shell("echo 50051-50055 >/proc/sys/net/ipv4/ip_local_reserved_ports").await?;

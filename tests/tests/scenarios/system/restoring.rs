@@ -39,7 +39,7 @@ mod targets;
 use std::fs;
 
 use anyhow::{Context, ensure};
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_common::registry_api::NodeStatus;
 use axolotl_tests::{
     Acknowledged, checks,
@@ -140,18 +140,18 @@ pub(super) async fn voters(
     .await
 }
 
-fn client(node: &NodeStatus) -> anyhow::Result<JsonRpc> {
-    JsonRpc::new(&node.rpc_url, CALL)
+fn client(node: &NodeStatus) -> anyhow::Result<JsonRpcClient> {
+    JsonRpcClient::new(&node.rpc_url, CALL)
 }
 
 /// Checks that each node has these transfers, in their original blocks.
 async fn check_kept(nodes: &[NodeStatus], transfers: &[Acknowledged]) -> anyhow::Result<()> {
-    let clients: anyhow::Result<Vec<JsonRpc>> = nodes.iter().map(client).collect();
+    let clients: anyhow::Result<Vec<JsonRpcClient>> = nodes.iter().map(client).collect();
     checks::all_present(&clients?, transfers).await
 }
 
 /// Returns the `block`, `receipts` and `logs` of each height from 1 to `last`.
-async fn history(node: &JsonRpc, last: u64) -> anyhow::Result<Vec<Value>> {
+async fn history(node: &JsonRpcClient, last: u64) -> anyhow::Result<Vec<Value>> {
     checks::reach(node, last).await?;
     let mut history = Vec::new();
     for height in (1..=last).map(|height| format!("{height:#x}")) {
@@ -170,7 +170,7 @@ async fn history(node: &JsonRpc, last: u64) -> anyhow::Result<Vec<Value>> {
     Ok(history)
 }
 
-async fn check_history(node: &JsonRpc, expected: &[Value]) -> anyhow::Result<()> {
+async fn check_history(node: &JsonRpcClient, expected: &[Value]) -> anyhow::Result<()> {
     let found = history(node, expected.len() as u64).await?;
     for (found, expected) in found.iter().zip(expected) {
         ensure!(found == expected, "{found} instead of {expected}");

@@ -47,7 +47,8 @@ async fn upgrade(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_release_reaches_every_node_or_is_taken_back_at_the_first() -> anyhow::Result<()> {
+async fn a_rolling_upgrade_reaches_every_node_or_is_rolled_back_when_the_first_node_fails()
+-> anyhow::Result<()> {
     let mut cluster = Cluster::start(4).await?;
     let traffic = Load::start(&cluster.rpcs()?, 4).await?;
     let validators = cluster.validators().await?;

@@ -25,7 +25,7 @@ use alloy_signer::SignerSync;
 use alloy_signer_local::PrivateKeySigner;
 use alloy_sol_types::{SolCall, SolEvent};
 use anyhow::{Context, ensure};
-use axolotl_client::accounts::{Account, DEV_SECRETS, TRANSFER_GAS};
+use axolotl_client::accounts::{DEV_SECRETS, SigningAccount, TRANSFER_GAS};
 use axolotl_common::genesis::DEV_CHAIN_ID;
 use axolotl_tests::{
     Cluster,
@@ -86,7 +86,7 @@ struct Program {
     /// Its account.
     me: Address,
     /// An account that signs for itself.
-    other: Account,
+    other: SigningAccount,
 }
 
 impl Program {
@@ -125,7 +125,7 @@ impl Program {
 
     async fn sends_transactions(&self) -> anyhow::Result<()> {
         let node = &self.provider;
-        let to = Account::random().address();
+        let to = SigningAccount::random().address();
         let first = node.get_transaction_count(self.me).await?;
         // The nonces, fees and gas limits are alloy's. Neither waits for the other.
         let one = node.send_transaction(self.transfer(to, 1)).await?;
@@ -345,8 +345,8 @@ async fn live(provider: DynProvider, place: usize) -> anyhow::Result<(Program, A
     provider.client().set_poll_interval(POLL);
     let program = Program {
         provider,
-        me: Account::dev(place).address(),
-        other: Account::dev(place + 2),
+        me: SigningAccount::dev(place).address(),
+        other: SigningAccount::dev(place + 2),
     };
     Box::pin(program.looks_around()).await?;
     Box::pin(program.sends_transactions()).await?;

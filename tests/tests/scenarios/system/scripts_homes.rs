@@ -276,7 +276,8 @@ async fn a_home_is_found_however_its_path_is_spelled() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_runs_is_read_from_processes_and_not_from_a_file() -> anyhow::Result<()> {
+async fn a_running_chain_is_detected_from_its_processes_even_if_its_description_file_is_lost_or_wrong()
+-> anyhow::Result<()> {
     let chain = Chain::prepare()?;
     let home = chain.plain();
     for (name, content) in [
@@ -410,7 +411,8 @@ async fn scripts_of_one_home_run_one_at_a_time() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_in_use_is_removed() -> anyhow::Result<()> {
+async fn wiping_a_chain_removes_no_data_that_a_process_still_uses_and_no_unrelated_files()
+-> anyhow::Result<()> {
     let mut chain = Chain::prepare()?;
     let home = chain.plain();
     let (slash, wipe) = (chain.called_from("a place", "chain/"), ["--wipe"]);
@@ -564,7 +566,8 @@ fn spawn(command: &mut Command, chain: &Chain) -> anyhow::Result<Child> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_chain_whose_home_was_taken_away_still_runs() -> anyhow::Result<()> {
+async fn a_chain_whose_directory_was_moved_away_is_still_detected_as_running_and_can_be_stopped()
+-> anyhow::Result<()> {
     let chain = Chain::prepare()?;
     let home = chain.plain();
     chain.start(&home).await?.must_succeed()?;

@@ -12,8 +12,8 @@ use std::{
 use alloy_primitives::{B256, U256};
 use anyhow::{Context, ensure};
 use axolotl_client::{
-    accounts::{Account, DEV_SECRETS},
-    json_rpc::JsonRpc,
+    accounts::{DEV_SECRETS, SigningAccount},
+    json_rpc::JsonRpcClient,
 };
 use axolotl_storage::DataDir;
 use axolotl_tests::{
@@ -51,7 +51,7 @@ async fn a_node_with_an_empty_disk_catches_up() -> anyhow::Result<()> {
     let acknowledged = load.stop().await?;
 
     let late = cluster.hand("late")?;
-    let client = JsonRpc::new(&format!("http://127.0.0.1:{}", late.rpc), CALL)?;
+    let client = JsonRpcClient::new(&format!("http://127.0.0.1:{}", late.rpc), CALL)?;
     let goal = clients[0].block_number().await?;
     let pid = cluster.start_hand(&late)?;
     let begun = Instant::now();
@@ -147,7 +147,7 @@ where
 }
 
 /// A block with its receipts. Fails while the node has not got them back.
-async fn block(node: &JsonRpc, height: u64) -> anyhow::Result<[Value; 2]> {
+async fn block(node: &JsonRpcClient, height: u64) -> anyhow::Result<[Value; 2]> {
     let height = format!("0x{height:x}");
     let block = node.call("eth_getBlockByNumber", json!([height, true]));
     let receipts = node.call("eth_getBlockReceipts", json!([height]));
@@ -157,10 +157,10 @@ async fn block(node: &JsonRpc, height: u64) -> anyhow::Result<[Value; 2]> {
 }
 
 /// Balances of the development accounts, which change only while there are transfers.
-async fn balances(node: &JsonRpc) -> anyhow::Result<Vec<U256>> {
+async fn balances(node: &JsonRpcClient) -> anyhow::Result<Vec<U256>> {
     let mut balances = Vec::new();
     for index in 0..DEV_SECRETS.len() {
-        balances.push(node.balance(Account::dev(index).address()).await?);
+        balances.push(node.balance(SigningAccount::dev(index).address()).await?);
     }
     Ok(balances)
 }
@@ -170,7 +170,11 @@ async fn balances(node: &JsonRpc) -> anyhow::Result<Vec<U256>> {
 ///
 /// # Errors
 /// When an answer is wrong, or none comes.
-async fn serves(pid: u32, damaged: &JsonRpc, undamaged: &JsonRpc) -> anyhow::Result<bool> {
+async fn serves(
+    pid: u32,
+    damaged: &JsonRpcClient,
+    undamaged: &JsonRpcClient,
+) -> anyhow::Result<bool> {
     let head = undamaged.block_number().await?;
     let caught_up = read(pid, "the node to catch up, or to end", async || {
         let height = damaged.block_number().await?;
@@ -199,7 +203,7 @@ async fn serves(pid: u32, damaged: &JsonRpc, undamaged: &JsonRpc) -> anyhow::Res
 async fn refusal(
     hands: &mut Hands,
     label: &str,
-    damaged: &JsonRpc,
+    damaged: &JsonRpcClient,
 ) -> anyhow::Result<Option<String>> {
     let undamaged = hands.cluster.rpcs()?.swap_remove(0);
     let mut last = None;

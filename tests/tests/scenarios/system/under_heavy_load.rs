@@ -7,7 +7,7 @@ use std::{
 
 use alloy_primitives::{Address, hex};
 use anyhow::{Context, ensure};
-use axolotl_client::json_rpc::{JsonRpc, RpcError, quantity};
+use axolotl_client::json_rpc::{JsonRpcClient, RpcError, quantity};
 use axolotl_common::limits::TRANSACTION_GAS_CAP;
 use axolotl_tests::{
     Cluster, Timers,
@@ -31,7 +31,7 @@ const BLAKE2F: Address = Address::with_last_byte(9);
 /// Four validators with a registry and a gateway.
 struct Network {
     cluster: Cluster,
-    gateway: JsonRpc,
+    gateway: JsonRpcClient,
     validators: Vec<String>,
 }
 
@@ -109,7 +109,8 @@ async fn costly_precompile_calls_are_mined_with_their_estimate() -> anyhow::Resu
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn everything_at_the_gas_cap_is_mined_beside_two_busy_loops() -> anyhow::Result<()> {
+async fn worst_case_transactions_at_the_gas_cap_are_mined_while_two_busy_loops_compete_for_cpu()
+-> anyhow::Result<()> {
     let mut rows = rows::rows(TRANSACTION_GAS_CAP);
     rows.retain(|row| row.authorizations.is_empty());
     rows.extend(rows::single_calls());
@@ -131,7 +132,8 @@ async fn everything_at_the_gas_cap_is_mined_beside_two_busy_loops() -> anyhow::R
 
 /// Only a chain without Osaka's gas cap has such transactions.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transaction_beyond_the_time_limit_gets_one_verdict() -> anyhow::Result<()> {
+async fn a_transaction_over_the_execution_time_limit_is_dropped_and_refused_when_sent_again()
+-> anyhow::Result<()> {
     const GAS: u64 = 300_000_000;
     let mut rows = rows::rows(GAS);
     rows.retain(|row| row.name == "KZG point evaluation");

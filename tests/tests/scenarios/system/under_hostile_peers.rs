@@ -9,7 +9,7 @@ use std::{
 use alloy_consensus::TxEip1559;
 use alloy_primitives::TxKind;
 use anyhow::{Context, bail, ensure};
-use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
+use axolotl_client::{accounts::SigningAccount, json_rpc::JsonRpcClient};
 use axolotl_common::{
     ChainRef, Epoch, Height, KeyPair, ProcessId, PublicKey, SupportedVersions, VolumeId,
     genesis::DEV_CHAIN_ID,
@@ -130,14 +130,14 @@ fn status(chain: ChainRef) -> Vec<u8> {
     encode_status(PeerStatus {
         chain,
         height: Height(0),
-        head: chain.genesis_hash,
+        head_hash: chain.genesis_hash,
         epoch: Epoch(0),
-        oldest: Height(0),
-        sealed: None,
-        unfit: false,
+        oldest_height: Height(0),
+        sealed_epoch: None,
+        is_unfit: false,
         version: "rogue".to_owned(),
-        highest_vote_of_you: None,
-        seal_of_you: None,
+        receiver_highest_vote: None,
+        receiver_seal: None,
     })
 }
 
@@ -204,17 +204,17 @@ async fn assail(
 }
 
 /// Makes blocks that are worth asking for.
-async fn fill(node: &JsonRpc) -> anyhow::Result<()> {
+async fn fill(node: &JsonRpcClient) -> anyhow::Result<()> {
     let (count, bytes) = FILLERS;
     let mut last = None;
     for nonce in 0..count {
-        let signed = Account::dev(1).sign(TxEip1559 {
+        let signed = SigningAccount::dev(1).sign(TxEip1559 {
             chain_id: DEV_CHAIN_ID,
             nonce,
             gas_limit: 2_000_000,
-            max_fee_per_gas: FEES.max_fee,
-            max_priority_fee_per_gas: FEES.tip,
-            to: TxKind::Call(Account::dev(1).address()),
+            max_fee_per_gas: FEES.max_fee_per_gas,
+            max_priority_fee_per_gas: FEES.max_priority_fee_per_gas,
+            to: TxKind::Call(SigningAccount::dev(1).address()),
             input: vec![0; bytes].into(),
             ..TxEip1559::default()
         });

@@ -16,7 +16,8 @@ use axolotl_tests::{
 const FINAL: Duration = Duration::from_secs(30);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn containers_outlive_all_strangers_at_once_and_heal_meanwhile() -> anyhow::Result<()> {
+async fn a_docker_cluster_survives_all_unauthenticated_attacks_at_once_and_heals_meanwhile()
+-> anyhow::Result<()> {
     raise_open_files(8_192)?;
     let cluster = DockerCluster::start().await?;
     let before = lives(&cluster, &SURVIVORS).await?;

@@ -8,13 +8,13 @@ fn read(content: &str, profile: Option<&str>) -> Result<[String; 2], Credentials
         KEY_ID | SECRET => Some("of-the-environment".to_owned()),
         _ => None,
     };
-    let found = Credentials::read(Some(file.path()), &variable)?;
-    found.check(&Bucket::default())?;
+    let found = BucketCredentials::read(Some(file.path()), &variable)?;
+    found.check(&S3Location::default())?;
     Ok([KEY_ID, SECRET].map(|name| found.first(&[name]).unwrap().to_owned()))
 }
 
 #[test]
-fn credentials_are_read_as_people_write_them() {
+fn s3_credentials_are_parsed_from_env_ini_json_and_csv_formats() {
     for text in [
         "AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=a/b=",
         "# AWS_ACCESS_KEY_ID=old\r\nexport AWS_ACCESS_KEY_ID=\"id\" # ours\r\nAWS_SECRET_ACCESS_KEY='a/b='\r\n",
@@ -51,7 +51,7 @@ fn the_named_profile_is_used_and_no_other() {
 }
 
 #[test]
-fn a_file_without_a_whole_key_is_described_and_not_quoted() {
+fn an_unusable_credentials_file_gets_an_error_that_names_the_fault_but_leaks_no_secret() {
     for (text, form) in [
         ("", "empty"),
         (

@@ -5,29 +5,29 @@ use std::num::NonZeroUsize;
 use axolotl_chain::TimelineAncestry;
 use axolotl_common::{BlockCopies, BlockRanges, Height};
 
-use crate::{Base, Catalog, TimelineId, catalog::PACKS};
+use crate::{ArchiveCatalog, Base, TimelineId, catalog::PACKS};
 
 /// Objects of the current timeline that no kept restore point needs, and that are not the only way
 /// to restore any block.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Expired {
+pub struct ExpiredObjects {
     /// The expired bases.
-    pub bases: Vec<Base>,
+    pub base_snapshots: Vec<Base>,
     /// A segment has expired if it holds only blocks from these ranges.
-    pub blocks: BlockRanges,
+    pub block_ranges: BlockRanges,
 }
 
-impl Expired {
+impl ExpiredObjects {
     /// Returns what may be deleted if the current timeline keeps its newest `keep` bases.
     ///
     /// Other live timelines lose nothing. A disowned one keeps its own blocks with their receipts,
     /// but not the restore points that it shares with this one.
-    pub fn of(catalog: &Catalog, line: &TimelineAncestry, keep: NonZeroUsize) -> Self {
+    pub fn of(catalog: &ArchiveCatalog, line: &TimelineAncestry, keep: NonZeroUsize) -> Self {
         let timeline = TimelineId::from(line.current());
         let is_own = |base: &Base| base.timeline() == timeline;
-        let mut stages = catalog.stages(line);
+        let mut stages = catalog.routes_between_bases(line);
         let own_indices =
-            Vec::from_iter((0..stages.len()).filter(|index| is_own(&stages[*index].base)));
+            Vec::from_iter((0..stages.len()).filter(|index| is_own(&stages[*index].base_snapshot)));
         if catalog.is_superseded(timeline) || own_indices.len() <= keep.get() {
             return Self::default();
         }
@@ -37,7 +37,7 @@ impl Expired {
         let mut kept_copies = BlockCopies::default();
         kept_copies.add(PACKS, catalog.packed(line));
         for stage in &kept_stages {
-            kept_copies.add(&stage.base.id, stage.base.blocks());
+            kept_copies.add(&stage.base_snapshot.id, stage.base_snapshot.blocks());
         }
 
         // An old base is needed if it has the only copy of a block, or if segments that no pack
@@ -47,10 +47,12 @@ impl Expired {
         for stage in old_stages.iter().rev() {
             match kept_copies.missing(&stage.blocks()).last() {
                 Some(top) => {
-                    kept_copies.add(&stage.base.id, stage.base.blocks());
-                    needed_bases.push((&stage.base, top));
+                    kept_copies.add(&stage.base_snapshot.id, stage.base_snapshot.blocks());
+                    needed_bases.push((&stage.base_snapshot, top));
                 }
-                None if is_own(&stage.base) => expired_bases.push(stage.base.clone()),
+                None if is_own(&stage.base_snapshot) => {
+                    expired_bases.push(stage.base_snapshot.clone());
+                }
                 None => {}
             }
         }
@@ -84,16 +86,18 @@ impl Expired {
                 .route(line, height)
                 .filter(|route| route.end() == height)
             {
-                expired_bases.retain(|base| *base != route.base);
-                blocks_to_execute =
-                    blocks_to_execute.union(&BlockRanges::of(route.base.height().next(), height));
+                expired_bases.retain(|base| *base != route.base_snapshot);
+                blocks_to_execute = blocks_to_execute.union(&BlockRanges::of(
+                    route.base_snapshot.height().next(),
+                    height,
+                ));
             }
         }
 
-        let below_kept = BlockRanges::of(Height(0), kept_stages[0].base.height());
+        let below_kept = BlockRanges::of(Height(0), kept_stages[0].base_snapshot.height());
         Self {
-            bases: expired_bases,
-            blocks: kept_copies
+            base_snapshots: expired_bases,
+            block_ranges: kept_copies
                 .held_blocks()
                 .intersection(&below_kept)
                 .without(&blocks_to_execute),
@@ -102,6 +106,6 @@ impl Expired {
 
     /// Returns whether a segment with these blocks has expired.
     pub fn includes(&self, blocks: &BlockRanges) -> bool {
-        blocks.without(&self.blocks).is_empty()
+        blocks.without(&self.block_ranges).is_empty()
     }
 }

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use axolotl_service::backup_url::Bucket;
+use axolotl_service::backup_url::S3Location;
 use bytes::{Buf, Bytes};
 use futures::{
     StreamExt, TryStreamExt,
@@ -21,11 +21,11 @@ use object_store::{
 use tokio::time::timeout;
 
 use super::{
-    connection::{Connection, Request, Retry},
-    failure::Failure,
+    connection::{BucketConnection, S3RequestPolicy, S3RetryPolicy},
+    failure::S3RequestFailure,
     wait,
 };
-use crate::{ArchiveError, Base, Credentials, Pack, catalog::BASES};
+use crate::{ArchiveError, Base, BucketCredentials, HistoryPack, catalog::BASES};
 
 /// Most parts that S3 takes for one object.
 const MAX_PARTS: usize = 10_000;
@@ -44,24 +44,24 @@ const MAX_DELETIONS_PER_BATCH: usize = 200;
 /// The extra time, for each part, that the server gets to complete a multipart upload.
 const PER_PART_COMPLETION_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub(super) struct S3 {
-    pub(super) connection: Connection,
+pub(super) struct S3Backend {
+    pub(super) connection: BucketConnection,
     prefix: Path,
     /// Applies to every request except the transfers of bases and packs.
-    default_retry: Retry,
+    default_retry: S3RetryPolicy,
     /// Whether an upload has run out of parts.
     needs_largest_parts: AtomicBool,
 }
 
-impl S3 {
+impl S3Backend {
     pub(super) fn open(
-        bucket: &Bucket,
-        credentials: &Credentials,
-        retry: Retry,
+        bucket: &S3Location,
+        credentials: &BucketCredentials,
+        retry: S3RetryPolicy,
     ) -> Result<Self, ArchiveError> {
         Ok(Self {
             prefix: Path::parse(&bucket.prefix).map_err(ArchiveError::storage)?,
-            connection: Connection::new(bucket, credentials)?,
+            connection: BucketConnection::new(bucket, credentials)?,
             default_retry: retry,
             needs_largest_parts: false.into(),
         })
@@ -72,10 +72,10 @@ impl S3 {
         self.prefix.parts().chain(name.parts()).collect()
     }
 
-    fn request<'a>(&self, name: &'a str) -> Request<'a> {
-        Request {
-            name,
-            attempt_timeout: REQUEST_TIMEOUT,
+    fn request<'a>(&self, name: &'a str) -> S3RequestPolicy<'a> {
+        S3RequestPolicy {
+            object_name: name,
+            first_attempt_timeout: REQUEST_TIMEOUT,
             retry: self.default_retry,
         }
     }
@@ -108,8 +108,8 @@ impl S3 {
         });
         let pages = iter::from_fn(move || {
             let options = next.take()?;
-            let request = Request {
-                attempt_timeout: BATCH_TIMEOUT,
+            let request = S3RequestPolicy {
+                first_attempt_timeout: BATCH_TIMEOUT,
                 ..self.request(&directory)
             };
             let page = wait(self.connection.send(request, async |s3| {
@@ -135,7 +135,7 @@ impl S3 {
         pages.flatten()
     }
 
-    pub(super) async fn get(&self, name: &str) -> Result<Body<'_>, ArchiveError> {
+    pub(super) async fn get(&self, name: &str) -> Result<ResumableDownload<'_>, ArchiveError> {
         self.get_from(name, 0, None).await
     }
 
@@ -146,11 +146,11 @@ impl S3 {
         name: &str,
         offset: u64,
         e_tag: Option<String>,
-    ) -> Result<Body<'_>, ArchiveError> {
+    ) -> Result<ResumableDownload<'_>, ArchiveError> {
         let path = self.path(name);
         let mut request = self.request(name);
-        if name.ends_with(Base::SNAPSHOT) || Pack::parse(name).is_some() {
-            request.retry = Retry::Long;
+        if name.ends_with(Base::SNAPSHOT) || HistoryPack::parse(name).is_some() {
+            request.retry = S3RetryPolicy::Long;
         }
 
         // Resume only the same version of the object: a second writer may replace a segment, and
@@ -164,12 +164,12 @@ impl S3 {
             let e_tag = object.meta.e_tag.clone();
             let mut chunks = object.into_stream().fuse().boxed();
             let chunk = chunks.try_next().await?.unwrap_or_default();
-            Ok(Body {
+            Ok(ResumableDownload {
                 bucket: self,
                 chunks,
-                chunk,
-                offset,
-                size,
+                current_chunk: chunk,
+                returned_bytes: offset,
+                object_size_bytes: size,
                 e_tag,
             })
         });
@@ -192,13 +192,13 @@ impl S3 {
             })
     }
 
-    pub(super) fn upload<'a>(&'a self, name: &'a str) -> Multipart<'a> {
-        Multipart {
+    pub(super) fn upload<'a>(&'a self, name: &'a str) -> S3MultipartUpload<'a> {
+        S3MultipartUpload {
             bucket: self,
-            name,
+            object_name: name,
             path: self.path(name),
-            id: None,
-            parts: Vec::new(),
+            upload_id: None,
+            uploaded_parts: Vec::new(),
         }
     }
 
@@ -221,8 +221,8 @@ impl S3 {
 
     pub(super) fn delete(&self, names: &[String]) -> Result<(), ArchiveError> {
         for batch in names.chunks(MAX_DELETIONS_PER_BATCH) {
-            let request = Request {
-                attempt_timeout: BATCH_TIMEOUT,
+            let request = S3RequestPolicy {
+                first_attempt_timeout: BATCH_TIMEOUT,
                 ..self.request(&batch[0])
             };
             let deleted = self.connection.send(request, async |s3| {
@@ -235,7 +235,7 @@ impl S3 {
                 }
                 Ok(())
             });
-            wait(deleted).map_err(|failure| failure.about(request.name))?;
+            wait(deleted).map_err(|failure| failure.about(request.object_name))?;
         }
         Ok(())
     }
@@ -249,83 +249,89 @@ fn part_bytes_after(base_bytes: u64) -> usize {
 }
 
 /// A download, which resumes where its connection broke or stalled.
-pub(super) struct Body<'a> {
-    bucket: &'a S3,
+pub(super) struct ResumableDownload<'a> {
+    bucket: &'a S3Backend,
     chunks: BoxStream<'static, object_store::Result<Bytes>>,
-    chunk: Bytes,
+    current_chunk: Bytes,
     /// The number of bytes that were returned to the reader.
-    offset: u64,
-    size: u64,
+    returned_bytes: u64,
+    object_size_bytes: u64,
     e_tag: Option<String>,
 }
 
-impl Body<'_> {
+impl ResumableDownload<'_> {
     pub(super) fn read(&mut self, name: &str, buffer: &mut [u8]) -> Result<usize, ArchiveError> {
-        while self.chunk.is_empty() && self.offset < self.size {
+        while self.current_chunk.is_empty() && self.returned_bytes < self.object_size_bytes {
             match wait(timeout(REQUEST_TIMEOUT, self.chunks.try_next())) {
-                Ok(Ok(Some(chunk))) => self.chunk = chunk,
+                Ok(Ok(Some(chunk))) => self.current_chunk = chunk,
                 Ok(Ok(None)) => {
                     return Err(ArchiveError::storage(format!(
                         "{name}: the server sent only a part of it"
                     )));
                 }
                 // The connection broke or stalled, so request the rest.
-                _ => *self = wait(self.bucket.get_from(name, self.offset, self.e_tag.clone()))?,
+                _ => {
+                    *self = wait(self.bucket.get_from(
+                        name,
+                        self.returned_bytes,
+                        self.e_tag.clone(),
+                    ))?;
+                }
             }
         }
 
-        let length = buffer.len().min(self.chunk.len());
-        self.chunk.copy_to_slice(&mut buffer[..length]);
-        self.offset += length as u64;
+        let length = buffer.len().min(self.current_chunk.len());
+        self.current_chunk.copy_to_slice(&mut buffer[..length]);
+        self.returned_bytes += length as u64;
         Ok(length)
     }
 }
 
 /// An upload, which is aborted on drop. An object of one part takes a single request.
-pub(super) struct Multipart<'a> {
-    bucket: &'a S3,
-    name: &'a str,
+pub(super) struct S3MultipartUpload<'a> {
+    bucket: &'a S3Backend,
+    object_name: &'a str,
     path: Path,
-    id: Option<MultipartId>,
-    parts: Vec<PartId>,
+    upload_id: Option<MultipartId>,
+    uploaded_parts: Vec<PartId>,
 }
 
-impl<'a> Multipart<'a> {
-    fn request(&self, bytes: usize) -> Request<'a> {
-        let mut request = self.bucket.request(self.name);
-        request.attempt_timeout +=
+impl<'a> S3MultipartUpload<'a> {
+    fn request(&self, bytes: usize) -> S3RequestPolicy<'a> {
+        let mut request = self.bucket.request(self.object_name);
+        request.first_attempt_timeout +=
             Duration::from_secs((bytes / MIN_UPLOAD_BYTES_PER_SECOND) as u64);
 
         // A base's manifest gets long retries too, because the snapshot is lost without it.
-        if self.name.starts_with(BASES) || Pack::parse(self.name).is_some() {
-            request.retry = Retry::Long;
+        if self.object_name.starts_with(BASES) || HistoryPack::parse(self.object_name).is_some() {
+            request.retry = S3RetryPolicy::Long;
         }
         request
     }
 
     pub(super) fn append(&mut self, part: Vec<u8>) -> Result<(), ArchiveError> {
         // Reserve the last part number for the part that `finish` sends.
-        if self.parts.len() + 1 == MAX_PARTS {
+        if self.uploaded_parts.len() + 1 == MAX_PARTS {
             self.bucket.needs_largest_parts.store(true, Relaxed);
             if part.len() < MAX_PART_BYTES {
                 return Err(ArchiveError::PartsTooSmall);
             }
             return Err(ArchiveError::storage(format!(
                 "{}: it exceeds 500 GB; back up to a directory",
-                self.name
+                self.object_name
             )));
         }
 
         wait(self.put_part(part))
             .map(drop)
-            .map_err(|failure| failure.about(self.name))
+            .map_err(|failure| failure.about(self.object_name))
     }
 
-    async fn put_part(&mut self, part: Vec<u8>) -> Result<MultipartId, Failure> {
+    async fn put_part(&mut self, part: Vec<u8>) -> Result<MultipartId, S3RequestFailure> {
         let connection = &self.bucket.connection;
         let path = &self.path;
 
-        let id = match self.id.clone() {
+        let id = match self.upload_id.clone() {
             Some(id) => id,
             None => {
                 connection
@@ -333,24 +339,24 @@ impl<'a> Multipart<'a> {
                     .await?
             }
         };
-        self.id = Some(id.clone());
+        self.upload_id = Some(id.clone());
 
         let request = self.request(part.len());
-        let index = self.parts.len();
+        let index = self.uploaded_parts.len();
         let payload = PutPayload::from(part);
         let sent = connection.upload(request, async |s3| {
             s3.put_part(path, &id, index, payload.clone()).await
         });
-        self.parts.push(sent.await?);
+        self.uploaded_parts.push(sent.await?);
         Ok(id)
     }
 
     pub(super) fn finish(mut self, last: Vec<u8>) -> Result<(), ArchiveError> {
         let connection = &self.bucket.connection;
-        let name = self.name;
+        let name = self.object_name;
 
         // No part was sent yet, so the whole object fits into one request.
-        if self.id.is_none() {
+        if self.upload_id.is_none() {
             let request = self.request(last.len());
             let payload = PutPayload::from(last);
             let sent = wait(connection.upload(request, async |s3| {
@@ -361,9 +367,10 @@ impl<'a> Multipart<'a> {
 
         let id = wait(self.put_part(last)).map_err(|failure| failure.about(name))?;
         let mut request = self.request(0);
-        request.attempt_timeout += PER_PART_COMPLETION_TIMEOUT * self.parts.len() as u32;
+        request.first_attempt_timeout +=
+            PER_PART_COMPLETION_TIMEOUT * self.uploaded_parts.len() as u32;
         let joined = wait(connection.send(request, async |s3| {
-            s3.complete_multipart(&self.path, &id, self.parts.clone())
+            s3.complete_multipart(&self.path, &id, self.uploaded_parts.clone())
                 .await
         }));
         match joined {
@@ -381,15 +388,15 @@ impl<'a> Multipart<'a> {
         }
 
         // Keep `drop` from aborting the completed upload.
-        self.id = None;
+        self.upload_id = None;
         Ok(())
     }
 }
 
-impl Drop for Multipart<'_> {
+impl Drop for S3MultipartUpload<'_> {
     fn drop(&mut self) {
-        if let Some(id) = &self.id {
-            let request = self.bucket.request(self.name);
+        if let Some(id) = &self.upload_id {
+            let request = self.bucket.request(self.object_name);
             // The caller already has an error to report.
             let _ = wait(
                 self.bucket
@@ -405,7 +412,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_have_room_for_twice_the_last_base_up_to_500_gb() {
+    fn the_multipart_upload_part_size_fits_twice_the_last_snapshot_up_to_500_gb() {
         const GB: u64 = 1_000_000_000;
         for (last, room) in [(0, 83), (40, 83), (100, 200), (250, 500), (499, 503)] {
             assert_eq!((part_bytes_after(last * GB) * MAX_PARTS) as u64 / GB, room);

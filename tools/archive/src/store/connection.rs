@@ -13,15 +13,15 @@ use std::{
 };
 
 use axolotl_common::crypto::random_bytes;
-use axolotl_service::backup_url::Bucket;
+use axolotl_service::backup_url::S3Location;
 use object_store::aws::{AmazonS3, Checksum};
 use tokio::{
     sync::watch,
     time::{sleep, timeout},
 };
 
-use super::failure::Failure;
-use crate::{ArchiveError, Credentials};
+use super::failure::S3RequestFailure;
+use crate::{ArchiveError, BucketCredentials};
 
 const BRIEF_RETRY_TIMEOUT: Duration = Duration::from_secs(3);
 const LONG_RETRY_TIMEOUT: Duration = Duration::from_secs(300);
@@ -30,7 +30,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(10);
 
 /// For how long after its first failure a request is repeated.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Retry {
+pub(super) enum S3RetryPolicy {
     /// Seconds: the caller reports the failure, and tries again at little cost.
     Brief,
     /// Minutes: a failure would discard a long transfer.
@@ -38,29 +38,29 @@ pub(super) enum Retry {
 }
 
 /// The clients for one reading of the credentials.
-struct Clients {
-    credentials: Credentials,
-    plain: AmazonS3,
+struct S3Clients {
+    credentials: BucketCredentials,
+    without_checksums: AmazonS3,
     with_checksums: AmazonS3,
 }
 
-impl Clients {
-    fn new(bucket: &Bucket, credentials: Credentials) -> Result<Arc<Self>, ArchiveError> {
+impl S3Clients {
+    fn new(bucket: &S3Location, credentials: BucketCredentials) -> Result<Arc<Self>, ArchiveError> {
         let builder = credentials.client(bucket)?;
         let with_checksums = builder.clone().with_checksum_algorithm(Checksum::SHA256);
         Ok(Arc::new(Self {
             credentials,
-            plain: builder.build().map_err(ArchiveError::storage)?,
+            without_checksums: builder.build().map_err(ArchiveError::storage)?,
             with_checksums: with_checksums.build().map_err(ArchiveError::storage)?,
         }))
     }
 }
 
-pub(super) struct Connection {
-    bucket: Bucket,
-    clients: watch::Sender<Arc<Clients>>,
+pub(super) struct BucketConnection {
+    bucket: S3Location,
+    clients: watch::Sender<Arc<S3Clients>>,
     /// Until a request has succeeded, a failure is more likely a wrong address than an outage.
-    has_answered: AtomicBool,
+    has_any_request_succeeded: AtomicBool,
     pub(super) sends_checksums: AtomicBool,
     /// Called once for each request that keeps failing and is still being retried.
     pub(super) on_retry: fn(&ArchiveError),
@@ -68,20 +68,23 @@ pub(super) struct Connection {
 
 /// The timeout and retry policy of a request.
 #[derive(Clone, Copy)]
-pub(super) struct Request<'a> {
+pub(super) struct S3RequestPolicy<'a> {
     /// The object, for messages.
-    pub(super) name: &'a str,
+    pub(super) object_name: &'a str,
     /// Time for the first attempt. It doubles after a timeout, so that a slow server still works.
-    pub(super) attempt_timeout: Duration,
-    pub(super) retry: Retry,
+    pub(super) first_attempt_timeout: Duration,
+    pub(super) retry: S3RetryPolicy,
 }
 
-impl Connection {
-    pub(super) fn new(bucket: &Bucket, credentials: &Credentials) -> Result<Self, ArchiveError> {
+impl BucketConnection {
+    pub(super) fn new(
+        bucket: &S3Location,
+        credentials: &BucketCredentials,
+    ) -> Result<Self, ArchiveError> {
         Ok(Self {
-            clients: watch::Sender::new(Clients::new(bucket, credentials.clone())?),
+            clients: watch::Sender::new(S3Clients::new(bucket, credentials.clone())?),
             bucket: bucket.clone(),
-            has_answered: false.into(),
+            has_any_request_succeeded: false.into(),
             sends_checksums: true.into(),
             on_retry: |_| {},
         })
@@ -90,9 +93,9 @@ impl Connection {
     /// Sends an idempotent request.
     pub(super) async fn send<T>(
         &self,
-        request: Request<'_>,
+        request: S3RequestPolicy<'_>,
         attempt: impl AsyncFn(&AmazonS3) -> object_store::Result<T>,
-    ) -> Result<T, Failure> {
+    ) -> Result<T, S3RequestFailure> {
         self.repeat(request, self.sends_checksums.load(Relaxed), &attempt)
             .await
     }
@@ -101,9 +104,9 @@ impl Connection {
     /// So a refused upload is tried with the opposite setting, which is kept if it works.
     pub(super) async fn upload<T>(
         &self,
-        request: Request<'_>,
+        request: S3RequestPolicy<'_>,
         attempt: impl AsyncFn(&AmazonS3) -> object_store::Result<T>,
-    ) -> Result<T, Failure> {
+    ) -> Result<T, S3RequestFailure> {
         let has_checksum = self.sends_checksums.load(Relaxed);
         match self.repeat(request, has_checksum, &attempt).await {
             Err(first) if first.may_concern_checksum() => self
@@ -123,11 +126,13 @@ impl Connection {
 
     async fn repeat<T>(
         &self,
-        mut request: Request<'_>,
+        mut request: S3RequestPolicy<'_>,
         has_checksum: bool,
         attempt: &impl AsyncFn(&AmazonS3) -> object_store::Result<T>,
-    ) -> Result<T, Failure> {
-        let retry_window = if request.retry == Retry::Long && self.has_answered.load(Relaxed) {
+    ) -> Result<T, S3RequestFailure> {
+        let retry_window = if request.retry == S3RetryPolicy::Long
+            && self.has_any_request_succeeded.load(Relaxed)
+        {
             LONG_RETRY_TIMEOUT
         } else {
             BRIEF_RETRY_TIMEOUT
@@ -141,20 +146,20 @@ impl Connection {
             let client = if has_checksum {
                 &clients.with_checksums
             } else {
-                &clients.plain
+                &clients.without_checksums
             };
-            let failure = match timeout_while_polled(request.attempt_timeout, attempt(client)).await
-            {
-                Some(Ok(response)) => {
-                    self.has_answered.store(true, Relaxed);
-                    return Ok(response);
-                }
-                Some(Err(error)) => error.into(),
-                None => {
-                    request.attempt_timeout *= 2;
-                    Failure::Timeout
-                }
-            };
+            let failure =
+                match timeout_while_polled(request.first_attempt_timeout, attempt(client)).await {
+                    Some(Ok(response)) => {
+                        self.has_any_request_succeeded.store(true, Relaxed);
+                        return Ok(response);
+                    }
+                    Some(Err(error)) => error.into(),
+                    None => {
+                        request.first_attempt_timeout *= 2;
+                        S3RequestFailure::Timeout
+                    }
+                };
 
             // With renewed credentials, even a refused request may succeed.
             let is_renewed = self.renew(&clients.credentials);
@@ -165,9 +170,9 @@ impl Connection {
             }
 
             let is_lasting =
-                failing_for >= BRIEF_RETRY_TIMEOUT || matches!(failure, Failure::Timeout);
+                failing_for >= BRIEF_RETRY_TIMEOUT || matches!(failure, S3RequestFailure::Timeout);
             if let Some(notify) = notify.take_if(|_| is_lasting) {
-                notify(&failure.about(request.name));
+                notify(&failure.about(request.object_name));
             }
 
             // Jitter keeps throttled requests from returning together.
@@ -179,11 +184,11 @@ impl Connection {
 
     /// Reads the credentials and the CA again, and drops idle connections. Returns whether the
     /// credentials differ from `used`.
-    fn renew(&self, used: &Credentials) -> bool {
+    fn renew(&self, used: &BucketCredentials) -> bool {
         let read = used.read_again().ok();
         // Ignore errors: the file may be half written, and the caller reports the request's
         // failure.
-        let Some(clients) = read.and_then(|read| Clients::new(&self.bucket, read).ok()) else {
+        let Some(clients) = read.and_then(|read| S3Clients::new(&self.bucket, read).ok()) else {
             return false;
         };
         let is_renewed = clients.credentials != *used;

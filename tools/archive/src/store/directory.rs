@@ -24,11 +24,11 @@ use crate::{ArchiveError, check_space, key::KEY};
 /// Separates an object's name from the number of its unfinished upload.
 const UNFINISHED_SEPARATOR: char = '#';
 
-pub(super) struct Directory {
+pub(super) struct DirectoryBackend {
     root: PathBuf,
 }
 
-impl Directory {
+impl DirectoryBackend {
     pub(super) fn open(root: &Path) -> Result<Self, ArchiveError> {
         if root.is_file() || !root.try_exists().at("look at", root)? {
             return Err(ArchiveError::NoArchive);
@@ -115,7 +115,7 @@ impl Directory {
         Ok(file)
     }
 
-    pub(super) fn stage(&self, name: &str) -> Result<Staged<'_>, ArchiveError> {
+    pub(super) fn stage(&self, name: &str) -> Result<StagedObjectFile<'_>, ArchiveError> {
         // Require the archive's key, because an unmounted share leaves a writable directory on the
         // local disk.
         if name != KEY && !self.has(KEY)? {
@@ -130,11 +130,11 @@ impl Directory {
             u64::from_le_bytes(random_bytes())
         );
         let target = self.root.join(name);
-        Ok(Staged {
+        Ok(StagedObjectFile {
             root: &self.root,
             file: self.create(&unfinished).at("create", &target)?,
-            unfinished: Unfinished(self.root.join(unfinished)),
-            target,
+            temp_path: TempPathGuard(self.root.join(unfinished)),
+            target_path: target,
         })
     }
 
@@ -243,25 +243,25 @@ fn inherit_permissions(parent: &File, entry: &File, rights: u32) -> io::Result<(
 }
 
 /// A file that is written under a temporary name.
-pub(super) struct Staged<'a> {
+pub(super) struct StagedObjectFile<'a> {
     root: &'a Path,
     file: File,
-    unfinished: Unfinished,
-    target: PathBuf,
+    temp_path: TempPathGuard,
+    target_path: PathBuf,
 }
 
-impl Staged<'_> {
+impl StagedObjectFile<'_> {
     pub(super) fn append(&mut self, bytes: &[u8]) -> Result<(), ArchiveError> {
         check_space(self.root)?;
-        Ok(self.file.write_all(bytes).at("write", &self.target)?)
+        Ok(self.file.write_all(bytes).at("write", &self.target_path)?)
     }
 
     /// Completes the file. Some shares upload a file only when it is closed, or cannot rename an
     /// open one.
-    fn close(mut self, last: &[u8]) -> Result<(Unfinished, PathBuf), ArchiveError> {
+    fn close(mut self, last: &[u8]) -> Result<(TempPathGuard, PathBuf), ArchiveError> {
         self.append(last)?;
-        self.file.sync_all().at("sync", &self.target)?;
-        Ok((self.unfinished, self.target))
+        self.file.sync_all().at("sync", &self.target_path)?;
+        Ok((self.temp_path, self.target_path))
     }
 
     pub(super) fn finish(self, last: &[u8]) -> Result<(), ArchiveError> {
@@ -273,9 +273,9 @@ impl Staged<'_> {
 }
 
 /// A temporary name, which is removed on drop unless the file was renamed.
-struct Unfinished(PathBuf);
+struct TempPathGuard(PathBuf);
 
-impl Drop for Unfinished {
+impl Drop for TempPathGuard {
     fn drop(&mut self) {
         let _ = fs::remove_file(&self.0);
     }

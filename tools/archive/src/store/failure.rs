@@ -2,7 +2,7 @@
 
 use std::{error::Error, iter};
 
-use axolotl_service::http_client::ServerFault;
+use axolotl_service::http_client::ServerTlsFault;
 use object_store::{RetryError, client::HttpError};
 
 use crate::ArchiveError;
@@ -12,7 +12,7 @@ const MAX_QUOTED_CHARS: usize = 300;
 
 /// A failed request.
 #[derive(Debug)]
-pub(super) enum Failure {
+pub(super) enum S3RequestFailure {
     /// The server answered with an error. Code and message are empty if the response has no such
     /// body.
     Response {
@@ -28,7 +28,7 @@ pub(super) enum Failure {
     Other { cause: String },
 }
 
-impl From<object_store::Error> for Failure {
+impl From<object_store::Error> for S3RequestFailure {
     fn from(error: object_store::Error) -> Self {
         let causes = || {
             iter::successors(Some(&error as &(dyn Error + 'static)), |cause| {
@@ -48,8 +48,8 @@ impl From<object_store::Error> for Failure {
         }
 
         let innermost = causes().last().unwrap_or(&error).to_string();
-        let cause = match ServerFault::behind(&error) {
-            Some(ServerFault::OtherCa) => "the server's certificate comes from an unknown CA; name that CA's file in AWS_CA_BUNDLE".to_owned(),
+        let cause = match ServerTlsFault::from_error_chain(&error) {
+            Some(ServerTlsFault::OtherCa) => "the server's certificate comes from an unknown CA; name that CA's file in AWS_CA_BUNDLE".to_owned(),
             Some(fault) => format!("the server: {fault}"),
             // rustls has no variant for this error of its verifier.
             None if innermost.contains("CaUsedAsEndEntity") => "the server's certificate is marked as a CA; issue one that is not, \
@@ -61,7 +61,7 @@ impl From<object_store::Error> for Failure {
     }
 }
 
-impl Failure {
+impl S3RequestFailure {
     pub(super) fn status(&self) -> Option<u16> {
         match self {
             Self::Response { status, .. } => Some(*status),

@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use axolotl_archive::{Archive, ArchiveError, Catalog, Segment};
+use axolotl_archive::{Archive, ArchiveCatalog, ArchiveError, Segment};
 use axolotl_chain::{Timeline, TimelineAncestry};
 use axolotl_common::{Hash, Height};
 use rand::{RngCore, SeedableRng};
@@ -82,12 +82,12 @@ pub(crate) fn filled() -> Fixture {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_base_or_segment_costs_only_the_heights_that_need_it() {
+async fn a_lost_snapshot_or_segment_makes_only_the_heights_that_depend_on_it_unrestorable() {
     let (fixture, line) = (filled(), TimelineAncestry::default());
     let mut listed = fixture.catalog();
     let segments: Vec<String> = listed.segments.iter().map(Segment::name).collect();
-    let snapshots = [0, 1].map(|base| listed.bases[base].name());
-    let manifests = [0, 1].map(|base| format!("bases/{}.json.age", listed.bases[base].id));
+    let snapshots = [0, 1].map(|base| listed.base_snapshots[base].name());
+    let manifests = [0, 1].map(|base| format!("bases/{}.json.age", listed.base_snapshots[base].id));
     // The object, another of its kind, base and end of the best route, and the heights that remain.
     for (name, other, best, heights) in [
         (&segments[0], &segments[1], (6, 10), vec![(2, 2), (6, 10)]),
@@ -102,10 +102,13 @@ async fn a_lost_base_or_segment_costs_only_the_heights_that_need_it() {
             let mut catalog = fixture.archive.catalog(&mut lost).unwrap();
             fixture.archive.branches(&mut catalog, &mut lost).unwrap();
             let mut verifier = fixture.verifier(&mut catalog, &mut lost);
-            let (route, end) = verifier.route(&line, Catalog::LATEST).unwrap().unwrap();
-            assert_eq!((route.base.height().0, end.height.0), best);
-            verifier.all(&line).unwrap();
-            let ranges = catalog.ranges(&line).into_iter();
+            let (route, end) = verifier
+                .route(&line, ArchiveCatalog::LATEST)
+                .unwrap()
+                .unwrap();
+            assert_eq!((route.base_snapshot.height().0, end.height.0), best);
+            verifier.verify_all(&line).unwrap();
+            let ranges = catalog.restorable_ranges(&line).into_iter();
             let found: Vec<_> = ranges
                 .map(|range| (range.start().0, range.end().0))
                 .collect();
@@ -123,13 +126,13 @@ async fn a_lost_base_or_segment_costs_only_the_heights_that_need_it() {
     let mut lost = Vec::new();
     let found = fixture
         .verifier(&mut listed, &mut lost)
-        .route(&line, Catalog::LATEST);
+        .route(&line, ArchiveCatalog::LATEST);
     assert_eq!(found.unwrap().unwrap().1.height, Height(8));
     assert_eq!(names(&lost), [segments[3].as_str()]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_older_base_outlasts_a_damaged_one_and_stands_in() {
+async fn retention_keeps_the_older_snapshot_for_restores_while_the_newest_is_damaged() {
     let fixture = filled();
     let retain = || {
         axolotl_archive::retain(
@@ -138,7 +141,7 @@ async fn an_older_base_outlasts_a_damaged_one_and_stands_in() {
             NonZeroUsize::MIN,
         )
     };
-    let newest = fixture.catalog().bases[1].name();
+    let newest = fixture.catalog().base_snapshots[1].name();
     with_each_damage(&fixture, &newest, "key.age", |damage| {
         assert_eq!(retain().is_ok(), damage == Damage::Missing);
         fixture.restore(&fixture.chain, 10);
@@ -175,16 +178,16 @@ async fn a_lost_key_genesis_or_registry_backup_is_named() {
         );
     });
     // A running writer notices, and a new one does not replace the key.
-    let base = fixture.catalog().bases.remove(0);
+    let base = fixture.catalog().base_snapshots.remove(0);
     with_each_damage(&fixture, "key.age", "genesis.age", |_| {
         let before = files(&fixture.path);
         let created = Archive::create(store(fixture.path.clone()), PASSWORD, archive.genesis());
-        for outcome in [archive.check_foundation(&base), created.map(drop)] {
+        for outcome in [archive.check_required_objects(&base), created.map(drop)] {
             assert_eq!(outcome.unwrap_err().lost_object(), Some("key.age"));
         }
         assert!(files(&fixture.path) == before);
     });
-    archive.check_foundation(&base).unwrap();
+    archive.check_required_objects(&base).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

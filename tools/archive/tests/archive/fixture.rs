@@ -3,7 +3,8 @@
 use std::{cell::Cell, path::PathBuf, sync::Arc};
 
 use axolotl_archive::{
-    Archive, ArchiveError, Base, Catalog, Credentials, SegmentWriter, Store, Verifier, WriteError,
+    Archive, ArchiveCatalog, ArchiveError, ArchiveStore, ArchiveVerifier, Base, BucketCredentials,
+    SegmentWriteError, SegmentWriter,
 };
 use axolotl_chain::{
     BlockFeed, BlockFeedFrame, Chain, HeldBlocks, RawBlock, StorageOptions, TimelineAncestry,
@@ -22,8 +23,8 @@ pub(crate) fn line(chain: &Chain) -> TimelineAncestry {
     HeldBlocks::of(chain).unwrap().chain_end.timelines
 }
 
-pub(crate) fn store(path: PathBuf) -> Store {
-    Store::create(&BackupUrl::Directory(path), &Credentials::default()).unwrap()
+pub(crate) fn store(path: PathBuf) -> ArchiveStore {
+    ArchiveStore::create(&BackupUrl::Directory(path), &BucketCredentials::default()).unwrap()
 }
 
 /// Returns what a node streams up to its head.
@@ -38,7 +39,11 @@ pub(crate) fn feed(chain: &Chain, from: Height) -> Vec<RawBlock> {
 }
 
 /// Gives a writer a new stream, which breaks off after block `to`.
-pub(crate) fn stream(writer: &mut SegmentWriter, chain: &Chain, to: u64) -> Result<(), WriteError> {
+pub(crate) fn stream(
+    writer: &mut SegmentWriter,
+    chain: &Chain,
+    to: u64,
+) -> Result<(), SegmentWriteError> {
     let blocks = feed(chain, writer.begin_stream()).into_iter();
     blocks
         .take_while(|block| block.proof.height().0 <= to)
@@ -103,7 +108,11 @@ impl Fixture {
     /// Returns a writer that knows only what the archive shows.
     pub(crate) fn writer(&self, chain: &Chain) -> SegmentWriter {
         let line = line(chain);
-        let route = self.archive.recent(&line).unwrap().resume(&line, Height(1));
+        let route = self
+            .archive
+            .recent_catalog(&line)
+            .unwrap()
+            .resume(&line, Height(1));
         SegmentWriter::new(
             self.archive.clone(),
             chain.spec().clone(),
@@ -113,12 +122,12 @@ impl Fixture {
     }
 
     /// Lists the archive, with bases and segments in order.
-    pub(crate) fn catalog(&self) -> Catalog {
+    pub(crate) fn catalog(&self) -> ArchiveCatalog {
         let mut catalog = self.archive.catalog(&mut Vec::new()).unwrap();
-        catalog.bases.sort_by_key(Base::height);
+        catalog.base_snapshots.sort_by_key(Base::height);
         catalog
             .segments
-            .sort_by_key(|segment| (segment.timeline, segment.first, segment.last));
+            .sort_by_key(|segment| (segment.timeline, segment.first_height, segment.last_height));
         catalog
     }
 
@@ -126,21 +135,27 @@ impl Fixture {
     pub(crate) fn segments(&self) -> Vec<(u64, u64, u64)> {
         let segments = self.catalog().segments.into_iter();
         segments
-            .map(|segment| (segment.timeline.epoch.0, segment.first.0, segment.last.0))
+            .map(|segment| {
+                (
+                    segment.timeline.first_epoch.0,
+                    segment.first_height.0,
+                    segment.last_height.0,
+                )
+            })
             .collect()
     }
 
     pub(crate) fn verifier<'a>(
         &'a self,
-        catalog: &'a mut Catalog,
+        catalog: &'a mut ArchiveCatalog,
         lost: &'a mut Vec<ArchiveError>,
-    ) -> Verifier<'a> {
-        Verifier {
+    ) -> ArchiveVerifier<'a> {
+        ArchiveVerifier {
             archive: &self.archive,
             spec: self.chain.spec(),
             catalog,
-            lost,
-            progress: &|_| {},
+            lost_object_errors: lost,
+            on_progress: &|_| {},
         }
     }
 
@@ -153,9 +168,9 @@ impl Fixture {
         let (route, position) = found.unwrap().unwrap();
         assert_eq!(position.height, Height(to), "{lost:?}");
         let chain = self.node();
-        let imported = self
-            .archive
-            .read_base(&route.base, |snapshot| chain.snapshots().import(snapshot));
+        let imported = self.archive.read_base(&route.base_snapshot, |snapshot| {
+            chain.snapshots().import(snapshot)
+        });
         imported.unwrap().unwrap();
         for blocks in self.archive.blocks(&route) {
             chain.importer().replay(&blocks.unwrap()).unwrap();

@@ -3,8 +3,8 @@
 use std::{fs, num::NonZeroUsize};
 
 use axolotl_archive::{
-    Archive, ArchiveError, Base, Damage, Pack, PackWriter, WriteError, forget_lost_packs,
-    read_pack, record_packs, retain,
+    Archive, ArchiveDamage, ArchiveError, Base, HistoryPack, PackWriter, SegmentWriteError,
+    forget_lost_packs, read_pack, record_packs, retain,
 };
 use axolotl_chain::{
     BlockFeed, BlockFeedFrame, BlockResults, Chain, EpochTransitionFault, RawBlock, UnverifiedBlock,
@@ -39,7 +39,7 @@ fn history(chain: &Chain, from: Height) -> Vec<(RawBlock, Option<BlockResults>)>
     all
 }
 
-fn fill(mut writer: PackWriter<'_>, chain: &Chain) -> Vec<Pack> {
+fn fill(mut writer: PackWriter<'_>, chain: &Chain) -> Vec<HistoryPack> {
     for (block, results) in history(chain, writer.first()) {
         if !writer.is_done() {
             writer.take(block, results).unwrap();
@@ -48,7 +48,7 @@ fn fill(mut writer: PackWriter<'_>, chain: &Chain) -> Vec<Pack> {
     writer.finish().unwrap()
 }
 
-fn pack(fixture: &Fixture, chain: &Chain, first: u64, last: u64) -> Vec<Pack> {
+fn pack(fixture: &Fixture, chain: &Chain, first: u64, last: u64) -> Vec<HistoryPack> {
     let (line, wanted) = (line(chain), Height(first)..=Height(last));
     fill(
         PackWriter::new(&fixture.archive, chain.spec().clone(), &line, wanted),
@@ -65,7 +65,7 @@ fn put_state(fixture: &Fixture) -> Base {
 }
 
 /// Checks that packs hold these blocks as the chain does.
-fn check(fixture: &Fixture, chain: &Chain, packs: &[Pack]) {
+fn check(fixture: &Fixture, chain: &Chain, packs: &[HistoryPack]) {
     for block in packs
         .iter()
         .flat_map(|pack| read_pack(&fixture.archive, pack).unwrap())
@@ -82,7 +82,11 @@ fn expire(fixture: &Fixture) -> (Vec<u64>, usize) {
     retain(&fixture.archive, &line(&fixture.chain), NonZeroUsize::MIN).unwrap();
     let catalog = fixture.catalog();
     (
-        catalog.bases.iter().map(|base| base.height().0).collect(),
+        catalog
+            .base_snapshots
+            .iter()
+            .map(|base| base.height().0)
+            .collect(),
         catalog.segments.len(),
     )
 }
@@ -101,7 +105,7 @@ fn upgraded() -> Fixture {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bases_and_segments_expire_only_as_far_as_packs_hold_their_blocks() {
+async fn snapshots_and_segments_expire_only_once_their_blocks_are_in_permanent_pack_files() {
     let fixture = upgraded();
     let chain = &fixture.chain;
     assert_eq!(expire(&fixture), (vec![2, 10], 4));
@@ -137,7 +141,7 @@ async fn a_lost_pack_lets_nothing_expire_and_is_written_again() {
         assert_eq!(expire(&fixture), (vec![2, 10], 4));
         assert_eq!(
             scrub(),
-            Vec::from_iter((damage != Missing).then_some(Damage::Pack(lost)))
+            Vec::from_iter((damage != Missing).then_some(ArchiveDamage::Pack(lost)))
         );
         let writer = PackWriter::replacing(&fixture.archive, chain.spec().clone(), &line, lost);
         assert_eq!((fill(writer, chain), scrub()), (vec![lost], vec![]));
@@ -146,7 +150,7 @@ async fn a_lost_pack_lets_nothing_expire_and_is_written_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_record_of_the_packs_outlasts_its_base_until_their_loss_is_accepted() {
+async fn missing_packs_are_detected_even_after_snapshot_expiry_until_their_loss_is_accepted() {
     let fixture = upgraded();
     let chain = &fixture.chain;
     let line = line(chain);
@@ -204,15 +208,19 @@ async fn a_pack_ends_with_its_timeline() {
     let chain = &fixture.chain;
     grow_through_every_record(chain, false);
     let packs = pack(&fixture, chain, 1, 13);
-    let spans = packs
-        .iter()
-        .map(|Pack(pack)| (pack.timeline.epoch.0, pack.first.0, pack.last.0));
+    let spans = packs.iter().map(|HistoryPack(pack)| {
+        (
+            pack.timeline.first_epoch.0,
+            pack.first_height.0,
+            pack.last_height.0,
+        )
+    });
     assert_eq!(Vec::from_iter(spans), [(0, 1, 5), (5, 6, 10), (71, 11, 13)]);
     check(&fixture, chain, &packs);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_timeline_shares_and_repairs_its_parents_packs_up_to_its_branch() {
+async fn a_chain_branch_reuses_and_repairs_its_parents_packs_of_blocks_up_to_the_fork_point() {
     let fixture = Fixture::new(10);
     let old = &fixture.chain;
     write(&mut fixture.writer(old), old, 10);
@@ -226,19 +234,19 @@ async fn a_timeline_shares_and_repairs_its_parents_packs_up_to_its_branch() {
     );
 
     fs::write(fixture.path.join(shared.name()), "rotten").unwrap();
-    let scrub = axolotl_archive::Scrub {
+    let scrub = axolotl_archive::ArchiveScrubber {
         archive: &fixture.archive,
         spec: new.spec(),
-        line: &line,
-        keep: None,
-        pace: &|_| {},
+        ancestry: &line,
+        retained_base_count: None,
+        on_bytes_read: &|_| {},
     };
-    assert!(scrub.check(&Damage::Pack(shared)).unwrap().is_some());
+    assert!(scrub.check(&ArchiveDamage::Pack(shared)).unwrap().is_some());
     let packs = fill(
         PackWriter::replacing(&fixture.archive, new.spec().clone(), &line, shared),
         new,
     );
-    assert!(scrub.check(&Damage::Pack(shared)).unwrap().is_none());
+    assert!(scrub.check(&ArchiveDamage::Pack(shared)).unwrap().is_none());
     check(&fixture, new, &packs);
 }
 
@@ -271,7 +279,7 @@ async fn mismatched_receipts_are_not_packed() {
         assert!(
             matches!(
                 error,
-                WriteError::Unproven(EpochTransitionFault::ReceiptsMismatch(Height(3)))
+                SegmentWriteError::Unproven(EpochTransitionFault::ReceiptsMismatch(Height(3)))
             ),
             "{error}"
         );
@@ -280,7 +288,7 @@ async fn mismatched_receipts_are_not_packed() {
 }
 
 #[test]
-fn a_stream_of_an_earlier_release_has_no_results() {
+fn a_block_stream_in_an_earlier_releases_format_decodes_as_having_no_execution_results() {
     for is_at_head in [false, true] {
         let frame = BlockFeedFrame {
             is_at_head,
@@ -311,7 +319,7 @@ async fn leftover_segments_and_packs_do_not_prevent_a_new_archive() {
 
 /// `AXOLOTL_TEST_SEGMENTS=43000` makes it a busy day.
 #[tokio::test(flavor = "multi_thread")]
-async fn expired_segments_leave_one_object_for_many() {
+async fn expired_segments_are_replaced_by_at_most_one_pack_file_per_hundred_segments() {
     let count = std::env::var("AXOLOTL_TEST_SEGMENTS").map_or(200, |text| text.parse().unwrap());
     let fixture = Fixture::new(2);
     let (chain, last) = (&fixture.chain, count + 2);

@@ -3,7 +3,8 @@
 use std::{fs, num::NonZeroUsize};
 
 use axolotl_archive::{
-    ArchiveError, Damage, Finding, Hole, Scrub, Segment, SegmentWriter, WriteError,
+    ArchiveDamage, ArchiveError, ArchiveHole, ArchiveScrubFinding, ArchiveScrubber, Segment,
+    SegmentWriteError, SegmentWriter,
 };
 use axolotl_chain::{Timeline, TimelineAncestry};
 use axolotl_common::{Hash, Height};
@@ -27,17 +28,17 @@ fn filled() -> Fixture {
     fixture
 }
 
-pub(crate) fn with_scrub<T>(fixture: &Fixture, work: impl FnOnce(&Scrub<'_>) -> T) -> T {
-    work(&Scrub {
+pub(crate) fn with_scrub<T>(fixture: &Fixture, work: impl FnOnce(&ArchiveScrubber<'_>) -> T) -> T {
+    work(&ArchiveScrubber {
         archive: &fixture.archive,
         spec: fixture.chain.spec(),
-        line: &line(&fixture.chain),
-        keep: None,
-        pace: &|_| {},
+        ancestry: &line(&fixture.chain),
+        retained_base_count: None,
+        on_bytes_read: &|_| {},
     })
 }
 
-fn findings(fixture: &Fixture) -> Vec<Finding> {
+fn findings(fixture: &Fixture) -> Vec<ArchiveScrubFinding> {
     let mut found = Vec::new();
     with_scrub(fixture, |scrub| {
         scrub.pass(Height(10), &mut |finding| found.push(finding), || {})
@@ -46,12 +47,12 @@ fn findings(fixture: &Fixture) -> Vec<Finding> {
     found
 }
 
-fn only_finding(fixture: &Fixture) -> Finding {
+fn only_finding(fixture: &Fixture) -> ArchiveScrubFinding {
     let [finding] = findings(fixture).try_into().unwrap();
     finding
 }
 
-fn filler(fixture: &Fixture, hole: &Hole) -> SegmentWriter {
+fn filler(fixture: &Fixture, hole: &ArchiveHole) -> SegmentWriter {
     SegmentWriter::filling(
         fixture.archive.clone(),
         fixture.chain.spec().clone(),
@@ -66,14 +67,14 @@ async fn a_lost_segment_is_found_and_written_again() {
     let segments = fixture.catalog().segments;
     for (segment, lost_from) in segments.iter().zip([None, None, Some(7), Some(9)]) {
         with_each_damage(&fixture, &segment.name(), "genesis.age", |kind| {
-            let hole = Hole {
-                heights: segment.first..=segment.last,
-                segment: (kind != Missing).then_some(*segment),
+            let hole = ArchiveHole {
+                heights: segment.first_height..=segment.last_height,
+                damaged_segment: (kind != Missing).then_some(*segment),
             };
             let found = only_finding(&fixture);
             assert_eq!(
-                (&found.damage, found.lost_from),
-                (&Damage::Blocks(hole.clone()), lost_from.map(Height))
+                (&found.damage, found.first_unrestorable_height),
+                (&ArchiveDamage::Blocks(hole.clone()), lost_from.map(Height))
             );
             let is_lost = || {
                 with_scrub(&fixture, |scrub| scrub.check(&found.damage))
@@ -81,7 +82,11 @@ async fn a_lost_segment_is_found_and_written_again() {
                     .is_some()
             };
             assert!(is_lost());
-            write(&mut filler(&fixture, &hole), &fixture.chain, segment.last.0);
+            write(
+                &mut filler(&fixture, &hole),
+                &fixture.chain,
+                segment.last_height.0,
+            );
             assert!(!is_lost() && findings(&fixture).is_empty());
             assert_eq!(fixture.catalog().segments, segments);
         });
@@ -101,9 +106,12 @@ async fn an_unreadable_segment_is_reported_and_hides_no_other() {
     fs::remove_file(&paths[2]).unwrap();
     std::os::unix::fs::symlink(&paths[2], &paths[2]).unwrap();
     fs::write(&paths[3], "rotten").unwrap();
-    let found = findings(&fixture)
-        .into_iter()
-        .map(|one| (matches!(one.damage, Damage::Unreadable(_)), one.lost_from));
+    let found = findings(&fixture).into_iter().map(|one| {
+        (
+            matches!(one.damage, ArchiveDamage::Unreadable(_)),
+            one.first_unrestorable_height,
+        )
+    });
     assert_eq!(
         Vec::from_iter(found),
         [(true, Some(Height(7))), (false, Some(Height(9)))]
@@ -111,34 +119,37 @@ async fn an_unreadable_segment_is_reported_and_hides_no_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn other_blocks_do_not_replace_a_segment() {
+async fn repairing_a_segment_with_blocks_of_a_different_hash_is_refused_as_a_fork() {
     let fixture = filled();
     let segment = Segment {
-        hash: Hash([7; 32]),
+        last_block_hash: Hash([7; 32]),
         ..fixture.catalog().segments[0]
     };
-    let hole = Hole {
-        heights: segment.first..=segment.last,
-        segment: Some(segment),
+    let hole = ArchiveHole {
+        heights: segment.first_height..=segment.last_height,
+        damaged_segment: Some(segment),
     };
     let error = stream(&mut filler(&fixture, &hole), &fixture.chain, 4).unwrap_err();
     assert!(
-        matches!(error, WriteError::Archive(ArchiveError::Forked(Height(4)))),
+        matches!(
+            error,
+            SegmentWriteError::Archive(ArchiveError::Forked(Height(4)))
+        ),
         "{error}"
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_base_is_ignored_and_deleted_only_once_its_blocks_have_a_copy() {
+async fn a_damaged_snapshot_is_ignored_by_retention_and_deleted_only_once_a_replacement_exists() {
     let fixture = filled();
-    let bases = fixture.catalog().bases;
+    let bases = fixture.catalog().base_snapshots;
     let discard = || with_scrub(&fixture, |scrub| scrub.discard(&bases[1])).unwrap();
     for (base, lost_from) in [(&bases[1], None), (&bases[0], Some(Height(0)))] {
         fs::write(fixture.path.join(base.name()), "rotten").unwrap();
         let found = only_finding(&fixture);
         assert_eq!(
-            (found.damage, found.lost_from),
-            (Damage::Base(base.clone().into()), lost_from)
+            (found.damage, found.first_unrestorable_height),
+            (ArchiveDamage::Base(base.clone().into()), lost_from)
         );
         axolotl_archive::retain(
             &fixture.archive,
@@ -157,7 +168,7 @@ async fn a_damaged_base_is_ignored_and_deleted_only_once_its_blocks_have_a_copy(
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_manifest_or_key_is_written_again() {
     let fixture = filled();
-    let bases = fixture.catalog().bases;
+    let bases = fixture.catalog().base_snapshots;
     let id = &bases[1].id;
     with_each_damage(
         &fixture,
@@ -167,10 +178,10 @@ async fn a_damaged_manifest_or_key_is_written_again() {
             if kind != Missing {
                 assert_eq!(
                     only_finding(&fixture).damage,
-                    Damage::Manifest { id: id.clone() }
+                    ArchiveDamage::Manifest { id: id.clone() }
                 );
                 with_scrub(&fixture, |scrub| scrub.rebuild_manifest(id)).unwrap();
-                assert_eq!(fixture.catalog().bases, bases);
+                assert_eq!(fixture.catalog().base_snapshots, bases);
             }
         },
     );
@@ -180,7 +191,7 @@ async fn a_damaged_manifest_or_key_is_written_again() {
             (kind != Missing).then_some(true)
         );
         assert_eq!(
-            fixture.archive.check_foundation(&bases[1]).is_ok(),
+            fixture.archive.check_required_objects(&bases[1]).is_ok(),
             kind != Missing
         );
     });

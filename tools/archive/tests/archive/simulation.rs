@@ -1,4 +1,4 @@
-//! Random histories of an archive over the real [`Catalog`] and [`Expired`].
+//! Random histories of an archive over the real [`ArchiveCatalog`] and [`ExpiredObjects`].
 //!
 //! Sites write, restore any timeline, disown later ones, start over and lose objects, now and then
 //! under a release that records no packs. Retention must delete no last copy, and yet apply. What
@@ -12,7 +12,7 @@ use std::{
     num::NonZeroUsize,
 };
 
-use axolotl_archive::{Base, Catalog, Expired, Manifest, Pack, Segment};
+use axolotl_archive::{ArchiveCatalog, Base, ExpiredObjects, HistoryPack, Manifest, Segment};
 use axolotl_chain::{ChainEndSummary, HeldBlocks, Timeline, TimelineAncestry};
 use axolotl_common::{BlockRanges, Epoch, Hash, Height, origin::MAX_ORIGIN};
 use rand::{Rng, SeedableRng};
@@ -117,14 +117,14 @@ impl Site {
     }
 
     fn finds_in(&self, segment: &Segment, height: u64) -> bool {
-        (segment.first.0..=segment.last.0).contains(&height)
-            && self.author(height) == Some(site_of(segment.hash))
+        (segment.first_height.0..=segment.last_height.0).contains(&height)
+            && self.author(height) == Some(site_of(segment.last_block_hash))
     }
 }
 
 struct World {
     sites: Vec<Site>,
-    catalog: Catalog,
+    catalog: ArchiveCatalog,
     random: ChaCha8Rng,
     mutant: Mutant,
 }
@@ -144,8 +144,10 @@ impl World {
 
     /// Returns each height that can be restored, with the height of the nearest base.
     fn points(&self, site: &Site) -> BTreeMap<u64, u64> {
-        let Catalog {
-            bases, segments, ..
+        let ArchiveCatalog {
+            base_snapshots: bases,
+            segments,
+            ..
         } = &self.catalog;
         let mut points = BTreeMap::<u64, u64>::new();
         for height in site.first()..=site.head() {
@@ -170,7 +172,7 @@ impl World {
         self.catalog
             .packs
             .iter()
-            .any(|Pack(pack)| site.finds_in(pack, height))
+            .any(|HistoryPack(pack)| site.finds_in(pack, height))
     }
 
     fn packed(&self, site: &Site) -> BTreeSet<u64> {
@@ -202,8 +204,8 @@ impl World {
         };
 
         let segments = self.catalog.segments.iter();
-        let own = segments.filter(|segment| site_of(segment.hash) == index);
-        !own.flat_map(|segment| segment.first.0..=segment.last.0)
+        let own = segments.filter(|segment| site_of(segment.last_block_hash) == index);
+        !own.flat_map(|segment| segment.first_height.0..=segment.last_height.0)
             .all(has_other_copy)
     }
 
@@ -212,7 +214,7 @@ impl World {
         let points = self.points(site);
         let bases = Vec::from_iter(
             self.catalog
-                .bases
+                .base_snapshots
                 .iter()
                 .filter(|base| self.went_through(site, base)),
         );
@@ -231,7 +233,7 @@ impl World {
 
     /// Returns site, first and last block of each object.
     fn objects(&self) -> Vec<(usize, u64, u64)> {
-        let bases = self.catalog.bases.iter().map(|base| {
+        let bases = self.catalog.base_snapshots.iter().map(|base| {
             (
                 site_of(base.holdings.chain_end.hash),
                 base.holdings.oldest_block.0,
@@ -242,8 +244,14 @@ impl World {
             .catalog
             .segments
             .iter()
-            .chain(self.catalog.packs.iter().map(|Pack(pack)| pack))
-            .map(|segment| (site_of(segment.hash), segment.first.0, segment.last.0));
+            .chain(self.catalog.packs.iter().map(|HistoryPack(pack)| pack))
+            .map(|segment| {
+                (
+                    site_of(segment.last_block_hash),
+                    segment.first_height.0,
+                    segment.last_height.0,
+                )
+            });
         bases.chain(segments).collect()
     }
 
@@ -258,7 +266,7 @@ impl World {
 
     /// Returns the bases that a site took, the newest first.
     fn bases(&self, site: usize) -> Vec<Base> {
-        let bases = self.catalog.bases.iter().rev();
+        let bases = self.catalog.base_snapshots.iter().rev();
         bases
             .filter(|base| site_of(base.holdings.chain_end.hash) == site)
             .cloned()
@@ -271,9 +279,9 @@ impl World {
     fn segment(&self, site: usize, first: u64, last: u64) -> Segment {
         Segment {
             timeline: self.sites[site].line.current().into(),
-            first: Height(first),
-            last: Height(last),
-            hash: hash_of(site),
+            first_height: Height(first),
+            last_height: Height(last),
+            last_block_hash: hash_of(site),
         }
     }
 
@@ -305,10 +313,10 @@ impl World {
         let (author, length) = (site.author(first), self.random.random_range(0..30));
         let last = (first..=end.min(first + length)).rfind(|height| site.author(*height) == author);
         let pack = self.segment(author.unwrap(), first, last.unwrap());
-        self.catalog.packs.push(Pack(pack));
+        self.catalog.packs.push(HistoryPack(pack));
 
         for site in &mut self.sites {
-            let heights = pack.first.0..=pack.last.0;
+            let heights = pack.first_height.0..=pack.last_height.0;
             let own = Vec::from_iter(heights.filter(|height| site.finds_in(&pack, *height)));
             site.ever_packed.extend(own);
         }
@@ -336,13 +344,15 @@ impl World {
         let epoch = self.sites[index].epoch();
         for site in self.sites.iter_mut().filter(|site| site.epoch() > epoch) {
             site.is_disowned = true;
-            self.catalog.disowned.insert(site.line.current().into());
+            self.catalog
+                .disowned_timelines
+                .insert(site.line.current().into());
         }
     }
 
     /// Begins an empty archive.
     fn start_over(&mut self) {
-        self.catalog = Catalog::default();
+        self.catalog = ArchiveCatalog::default();
         for site in &mut self.sites {
             site.is_disowned = false;
             site.ever_packed.clear();
@@ -380,14 +390,14 @@ impl World {
         };
 
         // A new base sees only the other manifests, and under release 0.6 not even those.
-        let mut seen = Catalog::default();
+        let mut seen = ArchiveCatalog::default();
         if self.random.random_bool(0.05) {
             self.sites.iter_mut().for_each(|site| site.vouched.clear());
         } else if self.mutant != Mutant::BaseInheritsNoRecord {
             seen.manifests.clone_from(&self.catalog.manifests);
         }
         self.catalog.note_manifest(seen.manifest_for(&base));
-        self.catalog.bases.push(base);
+        self.catalog.base_snapshots.push(base);
     }
 
     /// Restores a site at any height, now and then under an epoch number that is taken.
@@ -419,27 +429,31 @@ impl World {
         });
     }
 
-    fn expired(&self, site: usize, keep: usize, floor: u64) -> Expired {
+    fn expired(&self, site: usize, keep: usize, floor: u64) -> ExpiredObjects {
         let mut seen = self.catalog.clone();
         let (line, first) = (&self.sites[site].line, self.sites[site].first());
         match self.mutant {
             Mutant::IgnoresPacks => seen.packs.clear(),
-            Mutant::RetentionIgnoresMarks => seen.disowned.clear(),
+            Mutant::RetentionIgnoresMarks => seen.disowned_timelines.clear(),
             Mutant::ExpiresStateOfDisowned if !self.sites[site].is_disowned => seen = seen.live(),
             Mutant::CountsAbandonedPacks => {
                 let later = seen
                     .packs
                     .iter()
-                    .filter(|Pack(pack)| pack.last >= line.current().first_height);
-                let own = later.map(|Pack(pack)| {
-                    Pack(self.segment(site, line.current().first_height.0.max(first), pack.last.0))
+                    .filter(|HistoryPack(pack)| pack.last_height >= line.current().first_height);
+                let own = later.map(|HistoryPack(pack)| {
+                    HistoryPack(self.segment(
+                        site,
+                        line.current().first_height.0.max(first),
+                        pack.last_height.0,
+                    ))
                 });
                 seen.packs.extend(Vec::from_iter(own));
             }
             Mutant::ExpiresBaseOfUnpackedSegments => seen.segments.clear(),
-            Mutant::ExpiresNothing => seen.bases.clear(),
+            Mutant::ExpiresNothing => seen.base_snapshots.clear(),
             Mutant::ExpiresBelowPrunedBase => seen
-                .bases
+                .base_snapshots
                 .iter_mut()
                 .for_each(|base| base.holdings.oldest_block = Height(first)),
             Mutant::ExpiresAcrossGaps => {
@@ -450,28 +464,28 @@ impl World {
                 ));
             }
             Mutant::ExpiresBelowLaterTimeline => {
-                seen.bases = self.bases(site);
+                seen.base_snapshots = self.bases(site);
                 seen.segments
-                    .retain(|segment| site_of(segment.hash) == site);
+                    .retain(|segment| site_of(segment.last_block_hash) == site);
             }
             _ => {}
         }
-        let mut expired = Expired::of(&seen, line, NonZeroUsize::new(keep).unwrap());
+        let mut expired = ExpiredObjects::of(&seen, line, NonZeroUsize::new(keep).unwrap());
         // The archiver decides on merged segments, which must come to the same.
         let mut merged = seen.clone();
         let mut listed = std::mem::take(&mut merged.segments);
-        listed.sort_by_key(|segment| (segment.timeline, segment.last, segment.first));
+        listed.sort_by_key(|segment| (segment.timeline, segment.last_height, segment.first_height));
         listed.into_iter().for_each(|segment| merged.merge(segment));
         let mut packs = std::mem::take(&mut merged.packs);
-        packs.sort_by_key(Pack::name);
+        packs.sort_by_key(HistoryPack::name);
         packs.into_iter().for_each(|pack| merged.merge_pack(pack));
         assert_eq!(
-            Expired::of(&merged, line, NonZeroUsize::new(keep).unwrap()),
+            ExpiredObjects::of(&merged, line, NonZeroUsize::new(keep).unwrap()),
             expired
         );
-        if self.mutant == Mutant::ExpiresStraddlingSegments && !expired.blocks.is_empty() {
-            expired.blocks = expired
-                .blocks
+        if self.mutant == Mutant::ExpiresStraddlingSegments && !expired.block_ranges.is_empty() {
+            expired.block_ranges = expired
+                .block_ranges
                 .union(&BlockRanges::of(Height(floor), Height(floor + 5)));
         }
         expired
@@ -503,15 +517,16 @@ impl World {
         };
         let before = observe(self);
         let line = self.sites[site].line.clone();
-        let was_whole = before.3.iter().count() == 1 && self.catalog.breaks(&line).is_empty();
+        let was_whole =
+            before.3.iter().count() == 1 && self.catalog.lost_segment_gaps(&line).is_empty();
         let expired = self.expired(site, keep, floor);
         self.catalog
-            .bases
-            .retain(|base| !expired.bases.contains(base));
-        let is_kept = |manifest: &Manifest| !expired.bases.contains(&manifest.base);
+            .base_snapshots
+            .retain(|base| !expired.base_snapshots.contains(base));
+        let is_kept = |manifest: &Manifest| !expired.base_snapshots.contains(&manifest.base);
         self.catalog.manifests.retain(is_kept);
         self.catalog.segments.retain(|segment| {
-            site_of(segment.hash) != site || !expired.includes(&segment.blocks())
+            site_of(segment.last_block_hash) != site || !expired.includes(&segment.blocks())
         });
         let (after, left) = (observe(self), self.bases(site));
         require(after.0 == before.0, Violation::OnlyCopyLost)?;
@@ -527,7 +542,7 @@ impl World {
             seen.packs.clear();
         }
         require(
-            !was_whole || seen.breaks(&line).is_empty(),
+            !was_whole || seen.lost_segment_gaps(&line).is_empty(),
             Violation::FalseAlarm,
         )?;
         let is_covered = |height| {
@@ -582,22 +597,22 @@ impl World {
         let mut seen = self.catalog.clone();
         match self.mutant {
             Mutant::RoutesFromAnyBase => seen
-                .bases
+                .base_snapshots
                 .iter_mut()
                 .for_each(|base| base.holdings.chain_end.timelines = site.line.clone()),
-            Mutant::RoutesFromOldestBase => seen.bases.truncate(1),
+            Mutant::RoutesFromOldestBase => seen.base_snapshots.truncate(1),
             _ => {}
         }
         let route = seen.route(&site.line, target);
         if let Some(route) = &route {
             require(
-                self.went_through(site, &route.base),
+                self.went_through(site, &route.base_snapshot),
                 Violation::AbandonedBlock,
             )?;
-            let mut done = route.base.height().0;
-            for (segment, last) in &route.legs {
+            let mut done = route.base_snapshot.height().0;
+            for (segment, last) in &route.segments_with_last_height {
                 let Height(last) = match self.mutant {
-                    Mutant::RoutesPastBranch => segment.last.min(target),
+                    Mutant::RoutesPastBranch => segment.last_height.min(target),
                     _ => *last,
                 };
                 require(last > done, Violation::WorseRoute)?;
@@ -612,12 +627,12 @@ impl World {
             .points(site)
             .into_iter()
             .rfind(|(height, _)| *height <= target.0);
-        let found = route.map(|route| (route.end().0, route.base.height().0));
+        let found = route.map(|route| (route.end().0, route.base_snapshot.height().0));
         require(found == best, Violation::WorseRoute)
     }
 
     fn check_ranges(&self, site: &Site) -> Result<(), Violation> {
-        let ranges = self.catalog.ranges(&site.line).into_iter();
+        let ranges = self.catalog.restorable_ranges(&site.line).into_iter();
         let mut found: Vec<(u64, u64)> = ranges
             .map(|range| (range.start().0, range.end().0))
             .collect();
@@ -644,7 +659,7 @@ fn simulate(seed: u64, mutant: Mutant) -> Result<(), Violation> {
     ];
     let mut world = World {
         sites: vec![Site::original(origins[(seed % 4) as usize])],
-        catalog: Catalog::default(),
+        catalog: ArchiveCatalog::default(),
         random,
         mutant,
     };
@@ -679,7 +694,7 @@ fn simulate(seed: u64, mutant: Mutant) -> Result<(), Violation> {
                 .random_range(site.origin.saturating_sub(1)..=site.head()),
         );
         world.check_route(site, target)?;
-        world.check_route(site, Catalog::LATEST)?;
+        world.check_route(site, ArchiveCatalog::LATEST)?;
         world.check_ranges(site)?;
         world.check_history(site, target)?;
         world.check_lost_packs(site)?;
@@ -696,13 +711,13 @@ fn search(default_seeds: u64) {
 }
 
 #[test]
-fn routes_ranges_and_retention_agree_with_the_oracle() {
+fn restore_paths_restorable_ranges_and_retention_match_a_reference_model() {
     search(SEEDS);
 }
 
 mod system {
     #[test]
-    fn many_more_histories_of_an_archive_agree_with_the_oracle() {
+    fn ten_thousand_random_archive_histories_match_the_reference_model() {
         super::search(10_000);
     }
 }
@@ -711,7 +726,7 @@ mod system {
 fn with_two_bases() -> World {
     let mut world = World {
         sites: vec![Site::original(0)],
-        catalog: Catalog::default(),
+        catalog: ArchiveCatalog::default(),
         random: ChaCha8Rng::seed_from_u64(0),
         mutant: Mutant::None,
     };
@@ -722,50 +737,58 @@ fn with_two_bases() -> World {
 }
 
 #[test]
-fn a_later_timeline_with_only_a_pack_stops_retention() {
+fn nothing_expires_while_a_later_chain_branch_exists_even_if_it_has_only_one_pack_file() {
     let mut world = with_two_bases();
     world.restore(0);
-    assert_eq!(world.expired(0, 1, 9).bases.len(), 1);
+    assert_eq!(world.expired(0, 1, 9).base_snapshots.len(), 1);
     let first = world.sites[1].line.current().first_height.0;
-    let pack = Pack(world.segment(1, first, first));
+    let pack = HistoryPack(world.segment(1, first, first));
     world.catalog.packs.push(pack);
-    assert_eq!(world.expired(0, 1, 9), Expired::default());
+    assert_eq!(world.expired(0, 1, 9), ExpiredObjects::default());
 }
 
 #[test]
-fn a_disowned_timeline_keeps_only_the_state_that_its_blocks_need() {
+fn retention_keeps_only_the_snapshot_and_segments_needed_by_an_abandoned_chain_branch() {
     let mut world = with_two_bases();
-    world.catalog.packs.push(Pack(world.segment(0, 1, 9)));
+    world
+        .catalog
+        .packs
+        .push(HistoryPack(world.segment(0, 1, 9)));
     world.catalog.segments = vec![world.segment(0, 2, 3), world.segment(0, 4, 9)];
     world.restore(0);
     world.sites[1].line.0[0].first_height = Height(4);
     world.sites[1].blocks = vec![0, 0, 0, 0, 1, 1];
     world.catalog.segments.push(world.segment(1, 4, 5));
-    assert_eq!(world.expired(0, 1, 9), Expired::default());
+    assert_eq!(world.expired(0, 1, 9), ExpiredObjects::default());
 
     world.disown_later(0);
     let expired = world.expired(0, 1, 9);
-    assert_eq!(expired.bases, []);
+    assert_eq!(expired.base_snapshots, []);
     assert!(expired.includes(&world.segment(0, 4, 9).blocks()));
     assert!(!expired.includes(&world.segment(0, 2, 3).blocks()));
 
     world.take_base(1, 2, false);
     let expired = world.expired(0, 1, 9);
-    assert_eq!(expired.bases, world.catalog.bases[..1]);
-    assert_eq!(expired.blocks, BlockRanges::of(Height(1), Height(9)));
+    assert_eq!(expired.base_snapshots, world.catalog.base_snapshots[..1]);
+    assert_eq!(expired.block_ranges, BlockRanges::of(Height(1), Height(9)));
 }
 
 #[test]
-fn a_lost_segment_between_two_bases_is_a_break_although_a_pack_has_its_blocks() {
+fn a_lost_segment_between_two_snapshots_is_reported_as_a_gap_even_if_a_pack_has_its_blocks() {
     let mut world = with_two_bases();
-    world.catalog.packs.push(Pack(world.segment(0, 1, 9)));
+    world
+        .catalog
+        .packs
+        .push(HistoryPack(world.segment(0, 1, 9)));
     world.catalog.segments = vec![world.segment(0, 2, 3), world.segment(0, 6, 9)];
-    let breaks = world.catalog.breaks(&TimelineAncestry::default());
+    let breaks = world
+        .catalog
+        .lost_segment_gaps(&TimelineAncestry::default());
     assert_eq!(breaks, [(Height(3), Height(9))]);
 }
 
 #[test]
-fn the_oracle_catches_each_mutant() {
+fn the_archive_simulation_detects_each_deliberately_injected_bug() {
     for (mutant, violation) in [
         (Mutant::RoutesFromAnyBase, Violation::AbandonedBlock),
         (Mutant::RoutesPastBranch, Violation::AbandonedBlock),

@@ -2,7 +2,7 @@
 
 use std::{fs, num::NonZeroUsize};
 
-use axolotl_archive::{ArchiveError, FrontierWatch, WriteError};
+use axolotl_archive::{ArchiveEndWatcher, ArchiveError, SegmentWriteError};
 use axolotl_chain::{Chain, EpochTransitionFault, RawBlock};
 use axolotl_common::{
     Epoch, EpochRecord, FinalityProof, Hash, Height, membership::RecordKind,
@@ -55,7 +55,7 @@ pub(crate) fn grow_through_every_record(chain: &Chain, has_certificate_of_6: boo
     let block = built(chain, block_txs(6), Vec::new());
     let (lock, bytes) = (
         lock_on(chain, Hash(block.hash.0), None),
-        block.bytes.clone(),
+        block.encoded_block.clone(),
     );
     let mut forced = draft(chain, 5, in_force(), &[1], &[1, 5, 6, 8], Some(lock));
     forced.kind = RecordKind::Forced;
@@ -101,7 +101,7 @@ async fn a_chain_is_restored_across_every_kind_of_epoch_record() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restart_inside_a_segment_keeps_both_timelines() {
+async fn restarting_the_chain_from_the_middle_of_a_segment_keeps_both_branches_restorable() {
     let fixture = Fixture::new(10);
     let old = &fixture.chain;
     let mut stale = fixture.writer(old);
@@ -112,7 +112,10 @@ async fn a_restart_inside_a_segment_keeps_both_timelines() {
 
     for (own, other) in [(old, new), (new, old)] {
         let taken = stream(&mut fixture.writer(own), other, 10);
-        assert!(matches!(taken, Err(WriteError::OtherTimeline)), "{taken:?}");
+        assert!(
+            matches!(taken, Err(SegmentWriteError::OtherTimeline)),
+            "{taken:?}"
+        );
     }
     // The old site goes on, and would expire what the new timeline rests on.
     write(&mut stale, old, 10);
@@ -124,7 +127,7 @@ async fn a_restart_inside_a_segment_keeps_both_timelines() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_reader_knows_a_disowned_timeline_while_its_mark_is_intact() {
+async fn archive_readers_see_a_chain_branch_as_abandoned_only_while_its_marker_file_is_intact() {
     let fixture = Fixture::new(10);
     let old = &fixture.chain;
     write(&mut fixture.writer(old), old, 10);
@@ -134,13 +137,13 @@ async fn every_reader_knows_a_disowned_timeline_while_its_mark_is_intact() {
     let timeline = fixture.put_base(drill).timeline();
     fixture.put_base(old);
 
-    let mut watch = FrontierWatch::new(fixture.archive.clone());
-    watch.look(Epoch(0)).unwrap();
-    assert!(watch.disown(timeline.epoch).unwrap());
+    let mut watch = ArchiveEndWatcher::new(fixture.archive.clone());
+    watch.poll_end(Epoch(0)).unwrap();
+    assert!(watch.disown(timeline.first_epoch).unwrap());
     // The chain's own epochs pass the number of that timeline in the end.
     for epoch in [0, 600].map(Epoch) {
-        let end = FrontierWatch::new(fixture.archive.clone())
-            .look(epoch)
+        let end = ArchiveEndWatcher::new(fixture.archive.clone())
+            .poll_end(epoch)
             .unwrap();
         assert_eq!(end.timeline, Epoch(0));
         assert_eq!(end.certificate.unwrap().height, Height(10));
@@ -149,7 +152,7 @@ async fn every_reader_knows_a_disowned_timeline_while_its_mark_is_intact() {
     axolotl_archive::retain(&fixture.archive, &line(old), NonZeroUsize::MIN).unwrap();
     let mut catalog = fixture.catalog();
     assert_eq!(
-        Vec::from_iter(catalog.bases.iter().map(|base| base.height().0)),
+        Vec::from_iter(catalog.base_snapshots.iter().map(|base| base.height().0)),
         [7, 10]
     );
     let branches = fixture
@@ -171,7 +174,7 @@ async fn every_reader_knows_a_disowned_timeline_while_its_mark_is_intact() {
             .archive
             .catalog(&mut lost)
             .unwrap()
-            .disowned
+            .disowned_timelines
             .is_empty()
     );
     assert!(
@@ -242,7 +245,7 @@ async fn only_the_next_final_block_is_stored() {
         writer
             .take(RawBlock {
                 epoch_records: Vec::new(),
-                block: forged.bytes.clone(),
+                block: forged.encoded_block.clone(),
                 proof,
             })
             .unwrap_err()
@@ -252,7 +255,7 @@ async fn only_the_next_final_block_is_stored() {
         assert!(
             matches!(
                 error,
-                WriteError::Unproven(EpochTransitionFault::Certificate { .. })
+                SegmentWriteError::Unproven(EpochTransitionFault::Certificate { .. })
             ),
             "{error}"
         );
@@ -261,12 +264,15 @@ async fn only_the_next_final_block_is_stored() {
     assert!(
         matches!(
             error,
-            WriteError::Unproven(EpochTransitionFault::ProofMismatch(_))
+            SegmentWriteError::Unproven(EpochTransitionFault::ProofMismatch(_))
         ),
         "{error}"
     );
     let error = writer.take(feed(chain, Height(5)).remove(0)).unwrap_err();
-    assert!(matches!(error, WriteError::Gap(Height(4))), "{error}");
+    assert!(
+        matches!(error, SegmentWriteError::Gap(Height(4))),
+        "{error}"
+    );
     writer.flush().unwrap();
     assert_eq!(fixture.segments(), [(0, 3, 3)]);
 
@@ -275,7 +281,10 @@ async fn only_the_next_final_block_is_stored() {
     decide(other, forged);
     let error = stream(&mut fixture.writer(other), other, 4).unwrap_err();
     assert!(
-        matches!(error, WriteError::Archive(ArchiveError::Forked(Height(4)))),
+        matches!(
+            error,
+            SegmentWriteError::Archive(ArchiveError::Forked(Height(4)))
+        ),
         "{error}"
     );
     fixture.restore(chain, 4);
@@ -284,13 +293,13 @@ async fn only_the_next_final_block_is_stored() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_archiver_reports_its_own_blocks_after_a_broken_stream() {
     let fixture = Fixture::new(6);
-    let mut watch = FrontierWatch::new(fixture.archive.clone());
-    assert_eq!(watch.look(Epoch(0)).unwrap().certificate, None);
+    let mut watch = ArchiveEndWatcher::new(fixture.archive.clone());
+    assert_eq!(watch.poll_end(Epoch(0)).unwrap().certificate, None);
     let mut writer = fixture.writer(&fixture.chain);
     write(&mut writer, &fixture.chain, 6);
     watch.skip_to(writer.flush().unwrap().unwrap());
 
     watch.rewind();
-    let end = watch.look(Epoch(0)).unwrap();
+    let end = watch.poll_end(Epoch(0)).unwrap();
     assert_eq!(end.certificate.unwrap().height, Height(6));
 }

@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_document_has_as_many_accounts_and_slots_as_wanted() {
+    fn the_generated_genesis_has_the_requested_number_of_accounts_and_storage_slots() {
         let member = Member {
             node_id: NodeId::numbered(1),
             public_key: KeyPair::from_seed(&[1; 32]).public(),

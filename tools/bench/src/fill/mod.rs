@@ -25,7 +25,7 @@ use alloy_primitives::U256;
 use anyhow::{Context, ensure};
 use axolotl_chain::StorageOptions;
 use axolotl_client::{
-    accounts::{Account, DEV_SECRETS, Fees},
+    accounts::{DEV_SECRETS, Eip1559Fees, SigningAccount},
     options::{self, OutputArgs},
     output, table,
 };
@@ -34,7 +34,7 @@ use axolotl_common::{
     genesis::{DEFAULT_LEADER_TERM_BLOCKS, DEV_CHAIN_ID},
     key_file,
 };
-use axolotl_files::{create_private_dir, remove_if_there};
+use axolotl_files::{create_private_dir, remove_if_exists};
 use axolotl_ledger::{BlockAttributes, Transaction, TransactionError, Tx, block::encode_record};
 use axolotl_service::user_file;
 use axolotl_storage::{
@@ -46,7 +46,7 @@ use serde_json::json;
 
 pub(super) use self::genesis::account;
 pub use self::writer::BlockWriter;
-use super::treasury::Action;
+use super::treasury::TreasuryTransactionIntent;
 
 /// Arguments of `axolotl bench fill`.
 #[derive(Args, Clone, Debug)]
@@ -78,7 +78,7 @@ pub struct FillArgs {
     )]
     pub epochs: u64,
     /// Minimum interval between the blocks that nodes add later [default: none].
-    #[arg(long, value_parser = options::time, value_name = "TIME")]
+    #[arg(long, value_parser = options::parse_duration, value_name = "TIME")]
     pub min_block_interval: Option<Duration>,
     /// For tests: size of the block log's segments, so that a short chain has some to prune.
     #[arg(long, hide = true, default_value_t = StorageOptions::default().block_log_segment_bytes)]
@@ -97,9 +97,9 @@ const STORE_GAS: u64 = 50_000;
 /// Name of the genesis document while it is written.
 const GENESIS_DRAFT_FILE: &str = "genesis.draft";
 /// Fees that are high enough for every block of a generated chain.
-const FEES: Fees = Fees {
-    max_fee: 1_000_000_000_000,
-    tip: 1,
+const FEES: Eip1559Fees = Eip1559Fees {
+    max_fee_per_gas: 1_000_000_000_000,
+    max_priority_fee_per_gas: 1,
 };
 
 /// Makes the chain and prints a summary.
@@ -165,7 +165,7 @@ pub fn run(args: &FillArgs) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
 
-    let facts = table::facts(&[
+    let facts = table::key_value_lines(&[
         ("Blocks", args.blocks.to_string()),
         ("Genesis hash", hash.to_string()),
         (
@@ -268,9 +268,9 @@ fn install_genesis(
         .context("the draft has no parent directory")?;
     let genesis = read_genesis(draft, directory)?;
     for data in validators {
-        data.take_genesis(draft, &genesis)?;
+        data.import_genesis(draft, &genesis)?;
     }
-    remove_if_there(draft)?;
+    remove_if_exists(draft)?;
     Ok(genesis)
 }
 
@@ -293,7 +293,8 @@ fn write_blocks(
     thread::scope(|scope| {
         scope.spawn(move || {
             let transactions_per_block = args.transactions as u64;
-            let senders: Vec<Account> = (0..DEV_SECRETS.len()).map(Account::dev).collect();
+            let senders: Vec<SigningAccount> =
+                (0..DEV_SECRETS.len()).map(SigningAccount::dev).collect();
             for block in 0..args.blocks {
                 let numbers = block * transactions_per_block..(block + 1) * transactions_per_block;
                 let transactions = numbers.map(|number| transaction(args, &senders, number));
@@ -335,8 +336,8 @@ fn append_all(
         let term = (height - 1) / DEFAULT_LEADER_TERM_BLOCKS;
         let leader = &keys[(term % keys.len() as u64) as usize];
         let attributes = BlockAttributes {
-            timestamp: tip.header.timestamp + height,
-            builder: leader.public(),
+            timestamp_secs: tip.header.timestamp + height,
+            builder_key: leader.public(),
             requests: record.iter().map(encode_record).collect(),
         };
         writer
@@ -355,7 +356,11 @@ fn append_all(
 
 /// Returns transaction `number` of the chain. The senders take turns, and transfers to the accounts
 /// alternate with writes to the slots.
-fn transaction(args: &FillArgs, senders: &[Account], number: u64) -> Result<Tx, TransactionError> {
+fn transaction(
+    args: &FillArgs,
+    senders: &[SigningAccount],
+    number: u64,
+) -> Result<Tx, TransactionError> {
     let index = number as usize;
     let sender = &senders[index % senders.len()];
     let nonce = number / senders.len() as u64;
@@ -367,14 +372,14 @@ fn transaction(args: &FillArgs, senders: &[Account], number: u64) -> Result<Tx, 
         let slot = global_slot / genesis::CONTRACTS;
         let words = [U256::from(slot), U256::from(number + 2)];
         let words = words.map(|word| word.to_be_bytes::<32>());
-        Action::call(
+        TreasuryTransactionIntent::call(
             genesis::contract(contract),
             words.concat().into(),
             STORE_GAS,
         )
     } else {
         let to = genesis::account(index / 2 % args.accounts.max(1));
-        Action::transfer(to, U256::ONE)
+        TreasuryTransactionIntent::transfer(to, U256::ONE)
     };
 
     let signed = action.sign(sender, DEV_CHAIN_ID, nonce, FEES);

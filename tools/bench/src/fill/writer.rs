@@ -9,7 +9,7 @@ use axolotl_common::{
     CommitCertificate, Epoch, EpochRecord, Hash, Height, KeyPair, Round, SignedRecord, VoteKind,
     certificate::vote_sign_bytes, genesis::GenesisDocument, membership::RecordKind,
 };
-use axolotl_ledger::{BlockAttributes, ChainSpec, SkipReason, Tx, TxSource, Unlimited};
+use axolotl_ledger::{BlockAttributes, ChainSpec, NoTimeLimit, SenderSkipReason, Tx, TxSource};
 use axolotl_storage::{DataDir, genesis_file::GenesisHead};
 
 /// Appends blocks to the chain in a data directory. The blocks are certified directly with the
@@ -96,7 +96,7 @@ impl BlockWriter {
         };
         let block = self
             .chain
-            .build(attributes, &mut transactions, &Unlimited)?;
+            .build(attributes, &mut transactions, &NoTimeLimit)?;
         let height = Height(block.block.header.number);
 
         if let Some((hash, why)) = transactions.first_left_out {
@@ -143,7 +143,7 @@ impl BlockWriter {
 /// transaction that is left out.
 struct OrderedTxSource {
     remaining: vec::IntoIter<Tx>,
-    first_left_out: Option<(B256, SkipReason)>,
+    first_left_out: Option<(B256, SenderSkipReason)>,
 }
 
 impl TxSource for OrderedTxSource {
@@ -154,11 +154,11 @@ impl TxSource for OrderedTxSource {
         }
     }
 
-    fn skip_sender(&mut self, tx: &Tx, why: &SkipReason) {
+    fn skip_sender(&mut self, tx: &Tx, why: &SenderSkipReason) {
         self.first_left_out = Some((tx.hash(), why.clone()));
     }
 
     fn interrupted(&mut self, tx: &Tx) {
-        self.first_left_out = Some((tx.hash(), SkipReason::Time));
+        self.first_left_out = Some((tx.hash(), SenderSkipReason::Time));
     }
 }

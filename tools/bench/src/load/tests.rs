@@ -5,12 +5,12 @@ use super::*;
 use crate::plan::PlannedTx;
 
 /// A load of `count` transactions from `senders` accounts to nodes that do not exist.
-fn load(count: usize, senders: u8, batch_size: usize) -> Load {
+fn load(count: usize, senders: u8, batch_size: usize) -> RunningLoad {
     let planned = |index: usize| PlannedTx {
         hash: B256::with_last_byte(index as u8),
-        request: format!("{index}").into_bytes().into(),
+        serialised_request: format!("{index}").into_bytes().into(),
     };
-    let plan = Plan {
+    let plan = TransactionPlan {
         transactions: (0..count).map(planned).collect(),
         index_by_hash: (0..count)
             .map(|index| (planned(index).hash, index))
@@ -19,9 +19,9 @@ fn load(count: usize, senders: u8, batch_size: usize) -> Load {
     };
     let target = |url: &str| {
         let (url, token) = (url.to_owned(), None);
-        Target::new(&Endpoint { url, token }, Duration::from_secs(1)).unwrap()
+        BenchTargetNode::new(&JsonRpcEndpoint { url, token }, Duration::from_secs(1)).unwrap()
     };
-    Load::new(
+    RunningLoad::new(
         ["http://a", "http://b"].map(target).into(),
         plan,
         batch_size,
@@ -41,7 +41,7 @@ fn answers_count_once_for_each_transaction() {
     let refused = json!({"id": 2, "error": {"code": -32000, "message": "nonce too low"}});
     let answers = json!([{"id": 1, "result": "0x"}, refused, {"id": 1, "result": "0x"}]);
     load.record(&[1, 2, 3], Ok(answers));
-    assert_eq!(load.book().accepted, 2);
+    assert_eq!(load.book().accepted_count, 2);
     assert!(!load.book().is_settled(), "two are accepted, none is final");
     load.include(&[0, 1]);
     load.include(&[1]);
@@ -63,13 +63,13 @@ fn a_sender_group_uses_one_node_and_one_request() {
 }
 
 #[test]
-fn requests_are_due_evenly_and_those_of_a_batch_at_once() {
+fn requests_are_scheduled_at_even_intervals_and_a_batch_is_scheduled_at_one_instant() {
     let started_at = Instant::now();
     let due = |batch_size, index| {
-        let schedule = Schedule {
+        let schedule = OpenLoopSchedule {
             started_at,
             requests_per_s: 1_000.0,
-            batch_size,
+            requests_per_batch: batch_size,
         };
         (schedule.due(index) - started_at).as_millis()
     };

@@ -7,7 +7,7 @@ use tokio_tungstenite::{
 use super::*;
 
 /// Starts a node that answers subscriptions, sends these events, and closes the connection.
-async fn node(answer: Value, events: Vec<Value>) -> Endpoint {
+async fn node(answer: Value, events: Vec<Value>) -> JsonRpcEndpoint {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(async move {
@@ -31,7 +31,7 @@ async fn node(answer: Value, events: Vec<Value>) -> Endpoint {
         socket.close(Some(reason)).await.unwrap();
         while let Some(Ok(_)) = socket.next().await {}
     });
-    Endpoint { url, token: None }
+    JsonRpcEndpoint { url, token: None }
 }
 
 fn head(height: u64) -> Value {
@@ -60,9 +60,22 @@ async fn missing_and_repeated_events_are_counted_and_the_close_reason_is_kept() 
     let arrivals = Arc::new(BlockArrivals::default());
     arrivals.start_at(7);
     let (_end, until) = watch::channel(u64::MAX);
-    let received = receive(socket, url, Tally::after(5), Arc::clone(&arrivals), until);
+    let received = receive(
+        socket,
+        url,
+        SubscriberTally::after(5),
+        Arc::clone(&arrivals),
+        until,
+    );
     let (tally, reason) = received.await;
-    assert_eq!((tally.frames, tally.repeated, tally.head), (8, 2, 9));
+    assert_eq!(
+        (
+            tally.notification_count,
+            tally.repeated_or_reordered_count,
+            tally.last_head_height
+        ),
+        (8, 2, 9)
+    );
     let logs = [0, 0, 2, 3, 5, 5, 6];
     assert_eq!(tally.missing(9, &logs), 3);
     assert_eq!(tally.missing(11, &logs), 3 + 2 + 1, "what came later, too");
@@ -76,8 +89,15 @@ async fn a_subscriber_ends_with_the_last_block() {
     let node = node(both, vec![log(1, 0), head(1), head(2), head(3)]).await;
     let (socket, url) = open(node, B256::ZERO).await.unwrap();
     let (_end, until) = watch::channel(2);
-    let (tally, reason) = receive(socket, url, Tally::after(0), Arc::default(), until).await;
-    assert_eq!((tally.head, reason), (2, None));
+    let (tally, reason) = receive(
+        socket,
+        url,
+        SubscriberTally::after(0),
+        Arc::default(),
+        until,
+    )
+    .await;
+    assert_eq!((tally.last_head_height, reason), (2, None));
     assert_eq!(tally.missing(2, &[0, 1, 1]), 0);
 }
 

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use alloy_primitives::B256;
-use axolotl_client::accounts::{Account, Fees};
+use axolotl_client::accounts::{Eip1559Fees, SigningAccount};
 use axolotl_common::{ChainId, KeyPair, Member, NodeId, Round, VolumeId, genesis::*};
 use axolotl_ledger::{
-    BlockAttributes, CallOutcome, CallRequest, Receipt, StateOverrides, Transaction, Unlimited,
+    BlockAttributes, CallOutcome, CallRequest, NoTimeLimit, Receipt, StateOverrides, Transaction,
     call,
 };
 use serde_json::json;
@@ -46,18 +46,18 @@ impl Bed {
     }
 
     /// Executes an action in a block of its own.
-    fn execute(&mut self, from: usize, action: Action) -> Receipt {
-        let fees = Fees {
-            max_fee: 1_000_000_000_000,
-            tip: 1,
+    fn execute(&mut self, from: usize, action: TreasuryTransactionIntent) -> Receipt {
+        let fees = Eip1559Fees {
+            max_fee_per_gas: 1_000_000_000_000,
+            max_priority_fee_per_gas: 1,
         };
         let nonce = self.nonces[from];
         self.nonces[from] += 1;
-        let signed = action.sign(&Account::dev(from), DEV_CHAIN_ID, nonce, fees);
+        let signed = action.sign(&SigningAccount::dev(from), DEV_CHAIN_ID, nonce, fees);
         let transaction = Transaction::decode(&signed.raw, ChainId(DEV_CHAIN_ID)).unwrap();
         let attributes = BlockAttributes {
-            timestamp: 1,
-            builder: self.key.public(),
+            timestamp_secs: 1,
+            builder_key: self.key.public(),
             requests: Vec::new(),
         };
         let signers = std::slice::from_ref(&self.key);
@@ -71,10 +71,14 @@ impl Bed {
     }
 
     /// Executes actions of the payer, all of which must succeed.
-    fn send(&mut self, actions: Vec<Action>) -> Vec<Address> {
+    fn send(&mut self, actions: Vec<TreasuryTransactionIntent>) -> Vec<Address> {
         let mut created = Vec::new();
         for action in actions {
-            created.push(Account::dev(PAYER).address().create(self.nonces[PAYER]));
+            created.push(
+                SigningAccount::dev(PAYER)
+                    .address()
+                    .create(self.nonces[PAYER]),
+            );
             let receipt = self.execute(PAYER, action);
             assert!(receipt.success, "{receipt:?}");
         }
@@ -85,7 +89,7 @@ impl Bed {
         let deployed_workload =
             DeployedWorkload::deploy(workload, 300, async |actions| Ok(self.send(actions))).await;
         let deployed_workload = deployed_workload.unwrap();
-        self.send(deployed_workload.sender_setup_actions(&[Account::dev(SENDER).address()]));
+        self.send(deployed_workload.sender_setup_actions(&[SigningAccount::dev(SENDER).address()]));
         deployed_workload
     }
 
@@ -95,7 +99,7 @@ impl Bed {
         let head = chain.head();
         let state = chain.state(head.height()).unwrap();
         let request = CallRequest {
-            from: Account::dev(SENDER).address(),
+            from: SigningAccount::dev(SENDER).address(),
             to: Some(contract),
             input,
             ..CallRequest::default()
@@ -108,7 +112,7 @@ impl Bed {
             &request,
             &none,
             10_000_000,
-            &Unlimited,
+            &NoTimeLimit,
         );
         match outcome.unwrap() {
             CallOutcome::Success { output, .. } => Some(U256::from_be_slice(&output)),
@@ -128,7 +132,7 @@ fn words(numbers: &[u64]) -> Vec<B256> {
 
 #[tokio::test]
 async fn every_workload_does_what_it_says_within_its_gas() {
-    let sender = Account::dev(SENDER).address();
+    let sender = SigningAccount::dev(SENDER).address();
     for workload in Workload::value_variants() {
         let mut bed = Bed::new();
         let deployed_workload = bed.deploy(*workload).await;
@@ -138,9 +142,9 @@ async fn every_workload_does_what_it_says_within_its_gas() {
             assert!(receipt.success, "{workload}: {receipt:?}");
             let used = receipt.gas_used;
             assert!(
-                2 * used >= action.gas,
+                2 * used >= action.gas_limit,
                 "{workload} uses {used} of {}",
-                action.gas
+                action.gas_limit
             );
         }
         match deployed_workload {
@@ -192,8 +196,8 @@ async fn the_token_moves_only_what_its_owner_has_or_allows() {
         panic!("another scene");
     };
     let (sender, payer) = (
-        Account::dev(SENDER).address(),
-        Account::dev(PAYER).address(),
+        SigningAccount::dev(SENDER).address(),
+        SigningAccount::dev(PAYER).address(),
     );
     let transfer = |amount: u64| {
         let arguments = [payer.into_word(), U256::from(amount).into()];
@@ -209,14 +213,17 @@ async fn the_token_moves_only_what_its_owner_has_or_allows() {
             U256::from(amount).into(),
         ];
         let input = contracts::call("transferFrom(address,address,uint256)", arguments);
-        Action::call(token, input, 2 * ERC20_GAS)
+        TreasuryTransactionIntent::call(token, input, 2 * ERC20_GAS)
     };
     assert!(!bed.execute(PAYER, take(sender, 5)).success);
     let arguments = [payer.into_word(), U256::from(5).into()];
     let approve = contracts::call("approve(address,uint256)", arguments);
     assert!(
-        bed.execute(SENDER, Action::call(token, approve, 2 * ERC20_GAS))
-            .success
+        bed.execute(
+            SENDER,
+            TreasuryTransactionIntent::call(token, approve, 2 * ERC20_GAS)
+        )
+        .success
     );
     assert!(!bed.execute(PAYER, take(sender, 6)).success);
     assert!(bed.execute(PAYER, take(sender, 5)).success);

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use sha2::Sha256;
 use zeroize::Zeroizing;
 
-use crate::accounts::Account;
+use crate::accounts::SigningAccount;
 
 /// The size limit of a keystore file.
 pub const MAX_KEYSTORE_BYTES: u64 = 64 << 10;
@@ -44,21 +44,21 @@ type Aes128Ctr = ctr::Ctr128BE<Aes128>;
 pub enum KeystoreError {
     /// The text is not a keystore file.
     #[error("it is not a version 3 keystore: {0}")]
-    Format(FormatFault),
+    Format(KeystoreFormatFault),
     /// The file uses an algorithm or a cost that is not supported.
     #[error("it cannot be opened by this program: {0}")]
-    Unsupported(Unsupported),
+    Unsupported(UnsupportedKeystoreFeature),
     /// The MAC does not match.
     #[error("wrong password")]
     WrongPassword,
     /// The password is right, but the key is invalid.
     #[error("it is damaged: {0}")]
-    Damaged(Damage),
+    Damaged(SecretKeyDamage),
 }
 
 /// Why a text is not a keystore.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum FormatFault {
+pub enum KeystoreFormatFault {
     /// The text is not JSON, or does not have the fields of a keystore.
     #[error("{detail}")]
     Json {
@@ -88,7 +88,7 @@ pub enum FormatFault {
 
 /// A feature that this program does not support.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Unsupported {
+pub enum UnsupportedKeystoreFeature {
     /// The cipher is not supported.
     #[error("cipher {name:?}")]
     Cipher {
@@ -121,7 +121,7 @@ pub enum Unsupported {
 
 /// Why the secret key is invalid, although the password was right.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Damage {
+pub enum SecretKeyDamage {
     /// The secret is too long.
     #[error("the secret is longer than 32 bytes")]
     Length,
@@ -208,7 +208,7 @@ impl Keystore {
     ///
     /// # Panics
     /// When `log_n` is above 20.
-    pub fn encrypt(account: &Account, password: &str, log_n: u8) -> Self {
+    pub fn encrypt(account: &SigningAccount, password: &str, log_n: u8) -> Self {
         assert!(
             log_n <= 20,
             "costs beyond what this program would read again"
@@ -254,11 +254,11 @@ impl Keystore {
     pub fn parse(text: &str) -> Result<Self, KeystoreError> {
         let keystore: Self = serde_json::from_str(text).map_err(|error| {
             let detail = error.to_string();
-            KeystoreError::Format(FormatFault::Json { detail })
+            KeystoreError::Format(KeystoreFormatFault::Json { detail })
         })?;
 
         if keystore.version != 3 {
-            let why = FormatFault::Version(keystore.version);
+            let why = KeystoreFormatFault::Version(keystore.version);
             return Err(KeystoreError::Format(why));
         }
         Ok(keystore)
@@ -281,11 +281,13 @@ impl Keystore {
     ///
     /// # Errors
     /// Any [`KeystoreError`].
-    pub fn decrypt(&self, password: &str) -> Result<Account, KeystoreError> {
+    pub fn decrypt(&self, password: &str) -> Result<SigningAccount, KeystoreError> {
         let crypto = &self.crypto;
         if crypto.cipher != CIPHER {
             let name = crypto.cipher.clone();
-            return Err(KeystoreError::Unsupported(Unsupported::Cipher { name }));
+            return Err(KeystoreError::Unsupported(
+                UnsupportedKeystoreFeature::Cipher { name },
+            ));
         }
         let iv: [u8; 16] = crypto
             .cipherparams
@@ -293,7 +295,7 @@ impl Keystore {
             .0
             .as_slice()
             .try_into()
-            .map_err(|_| KeystoreError::Format(FormatFault::InitVector))?;
+            .map_err(|_| KeystoreError::Format(KeystoreFormatFault::InitVector))?;
 
         let matches_mac = |derived_key: &[u8; KEY_BYTES]| {
             mac(derived_key, &crypto.ciphertext.0)[..] == crypto.mac.0[..]
@@ -310,14 +312,16 @@ impl Keystore {
 
         let mut plaintext = Zeroizing::new(crypto.ciphertext.0.clone());
         apply_cipher(&derived_key, &iv, &mut plaintext);
-        let secret = pad_secret(&plaintext).ok_or(KeystoreError::Damaged(Damage::Length))?;
-        let account = Account::from_secret(&secret).ok_or(KeystoreError::Damaged(Damage::NoKey))?;
+        let secret =
+            pad_secret(&plaintext).ok_or(KeystoreError::Damaged(SecretKeyDamage::Length))?;
+        let account = SigningAccount::from_secret(&secret)
+            .ok_or(KeystoreError::Damaged(SecretKeyDamage::NoKey))?;
 
         // The MAC does not cover the address, so compare the address with that of the key.
         match self.address() {
             Some(claimed) if claimed != account.address() => {
                 let found = account.address();
-                let why = Damage::OtherAddress { claimed, found };
+                let why = SecretKeyDamage::OtherAddress { claimed, found };
                 Err(KeystoreError::Damaged(why))
             }
             _ => Ok(account),
@@ -329,7 +333,7 @@ impl Kdf {
     /// Derives the key from `password`, after checking that the parameters are valid and within the
     /// cost limits.
     fn derive(&self, password: &str) -> Result<Zeroizing<[u8; KEY_BYTES]>, KeystoreError> {
-        let unsupported = |what: Unsupported| Err(KeystoreError::Unsupported(what));
+        let unsupported = |what: UnsupportedKeystoreFeature| Err(KeystoreError::Unsupported(what));
         let mut key = Zeroizing::new([0; KEY_BYTES]);
 
         match self {
@@ -345,7 +349,7 @@ impl Kdf {
                 let memory_bytes = n.saturating_mul(128).saturating_mul(u64::from(*r));
                 let work = memory_bytes.saturating_mul(u64::from(*p));
                 if memory_bytes > MAX_SCRYPT_BYTES || work > MAX_SCRYPT_WORK {
-                    return unsupported(Unsupported::CostlyScrypt {
+                    return unsupported(UnsupportedKeystoreFeature::CostlyScrypt {
                         n: *n,
                         r: *r,
                         p: *p,
@@ -353,7 +357,7 @@ impl Kdf {
                 }
 
                 let invalid_params = || {
-                    KeystoreError::Format(FormatFault::Scrypt {
+                    KeystoreError::Format(KeystoreFormatFault::Scrypt {
                         n: *n,
                         r: *r,
                         p: *p,
@@ -377,13 +381,13 @@ impl Kdf {
                 check_derived_key_length(*dklen)?;
                 if prf != "hmac-sha256" {
                     let name = prf.clone();
-                    return unsupported(Unsupported::Prf { name });
+                    return unsupported(UnsupportedKeystoreFeature::Prf { name });
                 }
                 if *rounds > MAX_PBKDF2_ROUNDS {
-                    return unsupported(Unsupported::CostlyPbkdf2(*rounds));
+                    return unsupported(UnsupportedKeystoreFeature::CostlyPbkdf2(*rounds));
                 }
                 if *rounds == 0 {
-                    return Err(KeystoreError::Format(FormatFault::NoRounds));
+                    return Err(KeystoreError::Format(KeystoreFormatFault::NoRounds));
                 }
 
                 pbkdf2::pbkdf2_hmac::<Sha256>(password.as_bytes(), &salt.0, *rounds, &mut key[..]);
@@ -412,7 +416,9 @@ fn check_derived_key_length(dklen: u32) -> Result<(), KeystoreError> {
     if dklen >= KEY_BYTES as u32 {
         return Ok(());
     }
-    Err(KeystoreError::Unsupported(Unsupported::KeyLength(dklen)))
+    Err(KeystoreError::Unsupported(
+        UnsupportedKeystoreFeature::KeyLength(dklen),
+    ))
 }
 
 /// Encrypts or decrypts in place: in counter mode both are the same.
@@ -532,7 +538,7 @@ mod tests {
 
     #[test]
     fn encryption_round_trips_and_is_randomised() {
-        let account = Account::dev(3);
+        let account = SigningAccount::dev(3);
         let one = Keystore::encrypt(&account, "pässword", LOG_N);
         let two = Keystore::encrypt(&account, "pässword", LOG_N);
         assert_ne!(one.text(), two.text());
@@ -550,7 +556,7 @@ mod tests {
 
     #[test]
     fn a_new_file_has_the_fields_of_the_specification() {
-        let text = Keystore::encrypt(&Account::dev(0), "p", LOG_N).text();
+        let text = Keystore::encrypt(&SigningAccount::dev(0), "p", LOG_N).text();
         let value: serde_json::Value = serde_json::from_str(&text).unwrap();
         assert_eq!(value["address"], "f39fd6e51aad88f6f4ce6ab8827279cfffb92266");
         assert_eq!(value["version"], 3);
@@ -598,8 +604,8 @@ mod tests {
 
     #[test]
     fn an_address_that_does_not_match_the_key_is_detected() {
-        let other = hex::encode(Account::dev(1).address());
-        let mut keystore = Keystore::encrypt(&Account::dev(0), "p", LOG_N);
+        let other = hex::encode(SigningAccount::dev(1).address());
+        let mut keystore = Keystore::encrypt(&SigningAccount::dev(0), "p", LOG_N);
         keystore.address = Some(other);
         let error = keystore.decrypt("p").unwrap_err();
         assert!(matches!(error, KeystoreError::Damaged(_)), "{error}");
@@ -607,7 +613,7 @@ mod tests {
 
     #[test]
     fn a_password_that_was_read_with_a_byte_order_mark_still_opens() {
-        let account = Account::random();
+        let account = SigningAccount::random();
         let keystore = Keystore::encrypt(&account, "\u{feff}green pond", 2);
         assert_eq!(
             keystore.decrypt("green pond").unwrap().address(),
@@ -616,10 +622,10 @@ mod tests {
     }
 
     #[test]
-    fn secrets_and_derived_keys_of_other_lengths_open() {
+    fn keystores_with_a_31_or_33_byte_secret_and_a_64_byte_derived_key_decrypt() {
         let mut secret = [7; 32];
         secret[0] = 0;
-        let account = Account::from_secret(&secret).unwrap();
+        let account = SigningAccount::from_secret(&secret).unwrap();
         for stored in [secret[1..].to_vec(), [&[0][..], &secret].concat()] {
             let mut keystore = Keystore::encrypt(&account, "p", 2);
             let crypto = &mut keystore.crypto;

@@ -11,19 +11,19 @@ use std::{
 use alloy_primitives::B256;
 use alloy_signer_local::{MnemonicBuilder, coins_bip39::English};
 use anyhow::{Context, bail, ensure};
-use axolotl_settings::marks::Stdin;
+use axolotl_settings::marks::AcceptsStdinMark;
 use clap::{Args, Subcommand};
 use serde_json::json;
 use zeroize::Zeroizing;
 
 pub use self::{
     keystore::{Keystore, KeystoreError},
-    store::{Entry, Wallet, read_address},
+    store::{KeystoreFile, Wallet, read_address},
 };
 use super::{
-    accounts::Account,
+    accounts::SigningAccount,
     options::{OutputArgs, WalletArgs},
-    output::{self, Colour, Usage},
+    output::{self, Colour, UsageError},
     password::{Password, PasswordArgs, secret_text},
     table,
 };
@@ -121,13 +121,13 @@ pub struct ImportArgs {
 #[group(required = true, multiple = false)]
 pub struct ImportFrom {
     /// File with the secret key, hexadecimal; `-` is standard input.
-    #[arg(long, value_name = "FILE", add = Stdin)]
+    #[arg(long, value_name = "FILE", add = AcceptsStdinMark)]
     key_file: Option<PathBuf>,
     /// Version 3 keystore file, as written by geth, eth-account and others.
     #[arg(long, value_name = "FILE")]
     keystore: Option<PathBuf>,
     /// File with an English BIP-39 mnemonic; `-` is standard input.
-    #[arg(long, value_name = "FILE", add = Stdin)]
+    #[arg(long, value_name = "FILE", add = AcceptsStdinMark)]
     mnemonic_file: Option<PathBuf>,
 }
 
@@ -172,7 +172,7 @@ fn create(args: &CreateArgs) -> anyhow::Result<()> {
     save_account(
         &wallet,
         &args.name,
-        &Account::random(),
+        &SigningAccount::random(),
         &password,
         &args.output,
     )
@@ -188,7 +188,7 @@ fn import(args: &ImportArgs) -> anyhow::Result<()> {
         .any(|file| file.as_deref() == Some(Path::new("-")));
     if args.password.uses_stdin() && is_secret_on_stdin {
         return Err(
-            Usage("standard input can hold the key or the password, not both".into()).into(),
+            UsageError("standard input can hold the key or the password, not both".into()).into(),
         );
     }
 
@@ -210,7 +210,7 @@ fn import(args: &ImportArgs) -> anyhow::Result<()> {
     save_account(&wallet, &args.name, &account, &password, &args.output)
 }
 
-fn from_key_file(path: &Path) -> anyhow::Result<Account> {
+fn from_key_file(path: &Path) -> anyhow::Result<SigningAccount> {
     let text = secret_text(path)?;
     let trimmed = text.trim();
     let digits = trimmed.strip_prefix("0x").unwrap_or(trimmed);
@@ -219,7 +219,7 @@ fn from_key_file(path: &Path) -> anyhow::Result<Account> {
     let decode_result = hex::decode_to_slice(digits, &mut secret[..]);
     let account = decode_result
         .ok()
-        .and_then(|()| Account::from_secret(&secret));
+        .and_then(|()| SigningAccount::from_secret(&secret));
 
     // Never quote the file in the error: its text may be a real key with a small mistake.
     account.with_context(|| {
@@ -230,7 +230,7 @@ fn from_key_file(path: &Path) -> anyhow::Result<Account> {
     })
 }
 
-fn from_mnemonic(path: &Path, index: u32) -> anyhow::Result<Account> {
+fn from_mnemonic(path: &Path, index: u32) -> anyhow::Result<SigningAccount> {
     let text = secret_text(path)?;
     let words = Zeroizing::new(text.split_whitespace().collect::<Vec<_>>().join(" "));
     let signer = MnemonicBuilder::<English>::default()
@@ -245,11 +245,11 @@ fn from_mnemonic(path: &Path, index: u32) -> anyhow::Result<Account> {
             path.display()
         )
     })?;
-    Ok(Account::from(signer))
+    Ok(SigningAccount::from(signer))
 }
 
 /// Returns the account in a keystore file, and the password with which to store it in the wallet.
-fn from_keystore(path: &Path, args: &ImportArgs) -> anyhow::Result<(Account, Password)> {
+fn from_keystore(path: &Path, args: &ImportArgs) -> anyhow::Result<(SigningAccount, Password)> {
     let keystore = store::read_keystore(path).with_context(|| path.display().to_string())?;
     let open = |password: &Password| {
         let spinner = output::spinner("opening the keystore");
@@ -287,7 +287,7 @@ fn from_keystore(path: &Path, args: &ImportArgs) -> anyhow::Result<(Account, Pas
 fn save_account(
     wallet: &Wallet,
     name: &str,
-    account: &Account,
+    account: &SigningAccount,
     password: &Password,
     output: &OutputArgs,
 ) -> anyhow::Result<()> {
@@ -300,7 +300,7 @@ fn save_account(
     if output.json {
         return output::print_json(&account_json(name, Some(account.address()), &path));
     }
-    output::print(&table::facts(&[
+    output::print(&table::key_value_lines(&[
         ("Account", name.to_owned()),
         ("Address", account.address().to_string()),
         ("File", path.display().to_string()),
@@ -320,7 +320,7 @@ fn account_json(
 fn list(args: &ListArgs) -> anyhow::Result<()> {
     let wallet = Wallet::new(args.wallet.wallet.as_deref())?;
     let listing = wallet.list()?;
-    for (path, why) in &listing.damaged {
+    for (path, why) in &listing.damaged_files {
         output::note(&format!(
             "warning: {} cannot be used: {why}",
             path.display()
@@ -329,14 +329,14 @@ fn list(args: &ListArgs) -> anyhow::Result<()> {
 
     if args.output.json {
         let accounts: Vec<_> = listing
-            .entries
+            .accounts
             .iter()
-            .map(|entry| account_json(&entry.name, entry.keystore.address(), &entry.path))
+            .map(|entry| account_json(&entry.account_name, entry.keystore.address(), &entry.path))
             .collect();
         return output::print_json(&json!({ "wallet": wallet.dir(), "accounts": accounts }));
     }
 
-    if listing.entries.is_empty() {
+    if listing.accounts.is_empty() {
         output::note(&format!(
             "The wallet {} is empty; create an account with `axolotl wallet create NAME`.",
             wallet.dir().display()
@@ -345,14 +345,17 @@ fn list(args: &ListArgs) -> anyhow::Result<()> {
     }
 
     let rows: Vec<_> = listing
-        .entries
+        .accounts
         .iter()
         .map(|entry| {
             let address = match entry.keystore.address() {
                 Some(address) => address.to_string(),
                 None => "not in the file".to_owned(),
             };
-            [table::plain(entry.name.clone()), (address, Colour::Plain)]
+            [
+                table::plain(entry.account_name.clone()),
+                (address, Colour::Plain),
+            ]
         })
         .collect();
     output::print(&table::render(["NAME", "ADDRESS"], &rows, false))
@@ -368,7 +371,7 @@ fn export(args: &ExportArgs) -> anyhow::Result<()> {
         let secret_hex = Zeroizing::new(secret.to_string());
         if args.output.json {
             return output::print_json(&json!({
-                "name": entry.name,
+                "name": entry.account_name,
                 "address": account.address().to_string(),
                 "private_key": secret_hex.as_str(),
             }));
@@ -382,9 +385,13 @@ fn export(args: &ExportArgs) -> anyhow::Result<()> {
             store::create_exclusive(path, entry.keystore.text().as_bytes(), 0o600)?;
             if args.output.json {
                 let address = Some(account.address());
-                return output::print_json(&account_json(&entry.name, address, path));
+                return output::print_json(&account_json(&entry.account_name, address, path));
             }
-            output::print(&format!("{} is in {}\n", entry.name, path.display()))
+            output::print(&format!(
+                "{} is in {}\n",
+                entry.account_name,
+                path.display()
+            ))
         }
     }
 }
@@ -393,14 +400,14 @@ fn export(args: &ExportArgs) -> anyhow::Result<()> {
 ///
 /// # Errors
 /// When the password cannot be read or is wrong.
-pub fn unlock(entry: &Entry, password: &PasswordArgs) -> anyhow::Result<Account> {
-    let password = password.existing(&entry.name)?;
+pub fn unlock(entry: &KeystoreFile, password: &PasswordArgs) -> anyhow::Result<SigningAccount> {
+    let password = password.existing(&entry.account_name)?;
 
     let spinner = output::spinner("opening the keystore");
     let account = entry.keystore.decrypt(&password);
     spinner.finish_and_clear();
 
-    account.with_context(|| format!("account {} ({})", entry.name, entry.path.display()))
+    account.with_context(|| format!("account {} ({})", entry.account_name, entry.path.display()))
 }
 
 #[cfg(test)]

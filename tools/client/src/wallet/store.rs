@@ -12,11 +12,11 @@ use std::{
 
 use alloy_primitives::Address;
 use anyhow::{Context, anyhow, bail, ensure};
-use axolotl_files::{create_private_dir, remove_if_there, write_atomic};
-use axolotl_ledger::params::{AddressFault, typed_address};
+use axolotl_files::{create_private_dir, remove_if_exists, write_atomic};
+use axolotl_ledger::params::{AddressFault, parse_checksummed_address};
 
 use super::keystore::{Keystore, MAX_KEYSTORE_BYTES};
-use crate::output::{self, Usage};
+use crate::output::{self, UsageError};
 
 /// Longest name of an account.
 const MAX_NAME_CHARS: usize = 64;
@@ -31,9 +31,9 @@ pub struct Wallet {
 
 /// One keystore file.
 #[derive(Clone, Debug)]
-pub struct Entry {
+pub struct KeystoreFile {
     /// Name of the account.
-    pub name: String,
+    pub account_name: String,
     /// Path of the file.
     pub path: PathBuf,
     /// Content of the file.
@@ -42,11 +42,11 @@ pub struct Entry {
 
 /// Content of the directory.
 #[derive(Clone, Debug, Default)]
-pub struct Listing {
+pub struct WalletListing {
     /// The accounts, sorted by name.
-    pub entries: Vec<Entry>,
+    pub accounts: Vec<KeystoreFile>,
     /// The files that could not be read as keystores, each with the reason.
-    pub damaged: Vec<(PathBuf, String)>,
+    pub damaged_files: Vec<(PathBuf, String)>,
 }
 
 impl Wallet {
@@ -60,7 +60,7 @@ impl Wallet {
             None => std::env::home_dir()
                 .filter(|home| !home.as_os_str().is_empty())
                 .ok_or_else(|| {
-                    Usage(
+                    UsageError(
                         "no home directory: specify the wallet with --wallet or AXOLOTL_WALLET"
                             .into(),
                     )
@@ -106,7 +106,7 @@ impl Wallet {
 
         if let Err(error) = write_atomic(&path, keystore.text().as_bytes()) {
             // Release the reserved name.
-            let _ = remove_if_there(&path);
+            let _ = remove_if_exists(&path);
             return Err(error.into());
         }
         Ok(path)
@@ -131,8 +131,8 @@ impl Wallet {
     ///
     /// # Errors
     /// When the directory cannot be read.
-    pub fn list(&self) -> anyhow::Result<Listing> {
-        let mut listing = Listing::default();
+    pub fn list(&self) -> anyhow::Result<WalletListing> {
+        let mut listing = WalletListing::default();
         let files = match fs::read_dir(&self.dir) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(listing),
             files => {
@@ -150,17 +150,19 @@ impl Wallet {
             };
 
             match read_keystore(&path) {
-                Ok(keystore) => listing.entries.push(Entry {
-                    name,
+                Ok(keystore) => listing.accounts.push(KeystoreFile {
+                    account_name: name,
                     path,
                     keystore,
                 }),
-                Err(error) => listing.damaged.push((path, format!("{error:#}"))),
+                Err(error) => listing.damaged_files.push((path, format!("{error:#}"))),
             }
         }
 
-        listing.entries.sort_by(|a, b| a.name.cmp(&b.name));
-        listing.damaged.sort();
+        listing
+            .accounts
+            .sort_by(|a, b| a.account_name.cmp(&b.account_name));
+        listing.damaged_files.sort();
         Ok(listing)
     }
 
@@ -168,7 +170,7 @@ impl Wallet {
     ///
     /// # Errors
     /// When the wallet has no such account; the message says what to do.
-    pub fn find(&self, account: &str) -> anyhow::Result<Entry> {
+    pub fn find(&self, account: &str) -> anyhow::Result<KeystoreFile> {
         let listing = self.list()?;
         let address = if account.starts_with("0x") {
             Some(read_address(account)?)
@@ -176,16 +178,16 @@ impl Wallet {
             None
         };
 
-        let entry = listing.entries.iter().find(|entry| match address {
+        let entry = listing.accounts.iter().find(|entry| match address {
             Some(address) => entry.keystore.address() == Some(address),
-            None => entry.name == account,
+            None => entry.account_name == account,
         });
         if let Some(entry) = entry {
             self.warn_if_not_private(&entry.path);
             return Ok(entry.clone());
         }
 
-        let damaged_file = listing.damaged.iter().find(|(path, _)| {
+        let damaged_file = listing.damaged_files.iter().find(|(path, _)| {
             path.file_stem()
                 .is_some_and(|stem| stem.to_string_lossy() == account)
         });
@@ -195,9 +197,9 @@ impl Wallet {
 
         let dir = self.dir.display();
         let known_names: Vec<&str> = listing
-            .entries
+            .accounts
             .iter()
-            .map(|entry| entry.name.as_str())
+            .map(|entry| entry.account_name.as_str())
             .collect();
         let hint = match known_names.as_slice() {
             [] => "it is empty; add an existing account with `axolotl wallet import`, or a new one with `axolotl wallet create NAME`"
@@ -221,7 +223,7 @@ impl Wallet {
         let is_address_without_prefix =
             account.len() == 40 && account.bytes().all(|byte| byte.is_ascii_hexdigit());
         if is_address_without_prefix {
-            return Err(Usage(format!("{account:?}: an address begins with 0x")).into());
+            return Err(UsageError(format!("{account:?}: an address begins with 0x")).into());
         }
 
         let entry = self.find(account)?;
@@ -237,10 +239,10 @@ impl Wallet {
     pub fn name_of(&self, address: Address) -> Option<String> {
         let listing = self.list().ok()?;
         listing
-            .entries
+            .accounts
             .into_iter()
             .find(|entry| entry.keystore.address() == Some(address))
-            .map(|entry| entry.name)
+            .map(|entry| entry.account_name)
     }
 
     /// Prints a warning if users other than the owner have access to `path`.
@@ -304,9 +306,9 @@ pub fn create_exclusive(path: &Path, bytes: &[u8], mode: u32) -> anyhow::Result<
 ///
 /// # Errors
 /// When the text is not an address.
-pub fn read_address(text: &str) -> Result<Address, Usage> {
-    let invalid = |why: &str| Usage(format!("{text:?} is not a valid address: {why}"));
-    match typed_address(text) {
+pub fn read_address(text: &str) -> Result<Address, UsageError> {
+    let invalid = |why: &str| UsageError(format!("{text:?} is not a valid address: {why}"));
+    match parse_checksummed_address(text) {
         Ok(address) => Ok(Address::from(address.0)),
         Err(AddressFault::Form) => Err(invalid("expected 0x and 40 hexadecimal digits")),
         Err(AddressFault::Checksum) => Err(invalid(
@@ -315,7 +317,7 @@ pub fn read_address(text: &str) -> Result<Address, Usage> {
     }
 }
 
-fn check_name(name: &str) -> Result<(), Usage> {
+fn check_name(name: &str) -> Result<(), UsageError> {
     let has_valid_length = (1..=MAX_NAME_CHARS).contains(&name.len());
     // A name that starts with `0x` would be taken for an address.
     let has_valid_start =
@@ -327,7 +329,7 @@ fn check_name(name: &str) -> Result<(), Usage> {
         return Ok(());
     }
 
-    Err(Usage(format!(
+    Err(UsageError(format!(
         "{name:?} is not a valid account name: expected 1 to {MAX_NAME_CHARS} letters, digits, '-', '_' \
          and '.', beginning with a letter or digit but not with 0x"
     )))
@@ -336,7 +338,7 @@ fn check_name(name: &str) -> Result<(), Usage> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::accounts::Account;
+    use crate::accounts::SigningAccount;
 
     fn wallet() -> (tempfile::TempDir, Wallet) {
         let dir = tempfile::tempdir().unwrap();
@@ -351,7 +353,7 @@ mod tests {
     #[test]
     fn only_the_owner_may_read_the_wallet() {
         let (_dir, wallet) = wallet();
-        let keystore = Keystore::encrypt(&Account::dev(0), "p", 4);
+        let keystore = Keystore::encrypt(&SigningAccount::dev(0), "p", 4);
         let path = wallet.add("alice", &keystore).unwrap();
         assert_eq!(mode(&path), 0o600);
         assert_eq!(mode(wallet.dir()), 0o700);
@@ -362,9 +364,9 @@ mod tests {
     #[test]
     fn a_name_that_is_taken_is_refused() {
         let (_dir, wallet) = wallet();
-        let keystore = Keystore::encrypt(&Account::dev(0), "p", 4);
+        let keystore = Keystore::encrypt(&SigningAccount::dev(0), "p", 4);
         let path = wallet.add("alice", &keystore).unwrap();
-        let other = Keystore::encrypt(&Account::dev(1), "p", 4);
+        let other = Keystore::encrypt(&SigningAccount::dev(1), "p", 4);
         for refused in [
             wallet.add("alice", &other).map(drop),
             wallet.check_free("alice"),
@@ -382,22 +384,28 @@ mod tests {
         assert!(text.contains("wallet create"), "{text}");
         for (name, index) in [("bob", 1), ("alice", 0)] {
             wallet
-                .add(name, &Keystore::encrypt(&Account::dev(index), "p", 4))
+                .add(
+                    name,
+                    &Keystore::encrypt(&SigningAccount::dev(index), "p", 4),
+                )
                 .unwrap();
         }
         let names: Vec<String> = wallet
             .list()
             .unwrap()
-            .entries
+            .accounts
             .into_iter()
-            .map(|entry| entry.name)
+            .map(|entry| entry.account_name)
             .collect();
         assert_eq!(names, ["alice", "bob"]);
-        let bob = Account::dev(1).address();
+        let bob = SigningAccount::dev(1).address();
         assert_eq!(wallet.resolve("bob").unwrap(), bob);
-        assert_eq!(wallet.find(&bob.to_string()).unwrap().name, "bob");
+        assert_eq!(wallet.find(&bob.to_string()).unwrap().account_name, "bob");
         assert_eq!(
-            wallet.find(&bob.to_string().to_lowercase()).unwrap().name,
+            wallet
+                .find(&bob.to_string().to_lowercase())
+                .unwrap()
+                .account_name,
             "bob"
         );
         assert_eq!(wallet.name_of(bob).as_deref(), Some("bob"));
@@ -409,16 +417,21 @@ mod tests {
     fn files_of_geth_are_listed_and_damaged_files_reported() {
         let (_dir, wallet) = wallet();
         create_private_dir(wallet.dir()).unwrap();
-        let keystore = Keystore::encrypt(&Account::dev(2), "p", 4);
+        let keystore = Keystore::encrypt(&SigningAccount::dev(2), "p", 4);
         let name = "UTC--2026-01-01T00-00-00.000000000Z--3c44cdddb6a900fa2b585dd299e03d12fa4293bc";
         fs::write(wallet.dir().join(name), keystore.text()).unwrap();
         fs::write(wallet.dir().join("broken.json"), "{").unwrap();
         fs::write(wallet.dir().join("empty.json"), "").unwrap();
         fs::write(wallet.dir().join("notes.txt"), "hello").unwrap();
         let listing = wallet.list().unwrap();
-        assert_eq!(listing.entries.len(), 1);
-        assert_eq!(listing.entries[0].name, name);
-        assert_eq!(listing.damaged.len(), 2, "{:?}", listing.damaged);
+        assert_eq!(listing.accounts.len(), 1);
+        assert_eq!(listing.accounts[0].account_name, name);
+        assert_eq!(
+            listing.damaged_files.len(),
+            2,
+            "{:?}",
+            listing.damaged_files
+        );
         let text = wallet.find("broken").unwrap_err().to_string();
         assert!(text.contains("cannot be used"), "{text}");
     }

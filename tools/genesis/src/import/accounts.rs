@@ -20,24 +20,24 @@ use axolotl_ledger::{
     genesis::history_account,
     permissions::PERMISSIONS_ADDRESS,
     standard_contracts::StandardContract,
-    state::{AccountsRoot, StorageRoot},
+    state::{StateRootBuilder, StorageRootBuilder},
 };
 use axolotl_storage::{
     genesis_file::MAX_ENTRY_BYTES,
-    sorter::{Sorted, Sorter},
+    sorter::{ExternalSorter, SortedRecords},
 };
 use indicatif::ProgressBar;
 use serde_json::Value;
 
 use super::{
-    Options,
+    ImportOptions,
     allow_lists::{AllowLists, MAX_MEMBERS},
-    begin,
+    begin_progress_step,
     contracts::AffectedContracts,
-    heights::Ancestry,
-    own::SystemAccounts,
-    report::{MAX_PER_REASON, Reason, Report},
-    translate::Client,
+    heights::OldChainAncestry,
+    own::DumpedSystemAccounts,
+    report::{FieldDeviationReason, ImportReport, MAX_PER_REASON},
+    translate::OldChainClient,
 };
 
 /// The kinds of record in the first sort. A record's key is the position of its account in the
@@ -56,7 +56,7 @@ const PREIMAGES: &str = "dump a node that had --cache.preimages since `geth init
 
 /// Why accounts cannot be imported.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum StateFault {
+pub(super) enum StateImportFault {
     #[error("the file is empty")]
     Empty,
     #[error(
@@ -125,7 +125,7 @@ pub(super) enum StateFault {
     Writing(io::Error),
 }
 
-impl StateFault {
+impl StateImportFault {
     /// Returns whether missing preimages can be the cause.
     pub(super) fn is_incomplete(&self) -> bool {
         matches!(
@@ -138,7 +138,7 @@ impl StateFault {
     }
 }
 
-impl From<io::Error> for StateFault {
+impl From<io::Error> for StateImportFault {
     fn from(error: io::Error) -> Self {
         Self::Writing(error)
     }
@@ -181,12 +181,12 @@ impl OldAccount {
 }
 
 /// An account or a storage slot of the old state.
-pub(super) enum Entry {
+pub(super) enum OldStateEntry {
     Account(OldAccount),
     Slot(Address, B256, U256),
 }
 
-impl Entry {
+impl OldStateEntry {
     pub(super) fn hash(&self) -> B256 {
         keccak256(match self {
             Self::Account(account) => account.encode(),
@@ -201,44 +201,44 @@ impl Entry {
 }
 
 /// Collects the accounts on disk. They may be added in any order, each one after its slots.
-pub(super) struct Accounts {
-    records: Sorter,
-    scratch: PathBuf,
+pub(super) struct AccountCollector {
+    record_sorter: ExternalSorter,
+    scratch_path: PathBuf,
     account_count: u64,
     slot_count: u64,
     /// The names of account fields that a template has no counterpart for.
-    dropped_fields: BTreeSet<String>,
+    dropped_field_names: BTreeSet<String>,
     /// The sum of the balances, or `None` if it overflows.
     total_supply: Option<U256>,
     /// An account whose nonce has no `0x`, and would have another value if read as hexadecimal.
-    pub(super) decimal_nonce: Option<Address>,
+    pub(super) account_with_ambiguous_nonce: Option<Address>,
     /// Addresses with fewer than 40 digits, as they were written.
     short_addresses: Vec<String>,
-    pub(super) contracts: AffectedContracts,
+    pub(super) affected_contracts: AffectedContracts,
 }
 
-impl Accounts {
+impl AccountCollector {
     pub(super) fn new(scratch: &Path) -> Self {
         Self {
-            records: Sorter::new(scratch),
-            scratch: scratch.to_owned(),
+            record_sorter: ExternalSorter::new(scratch),
+            scratch_path: scratch.to_owned(),
             account_count: 0,
             slot_count: 0,
-            dropped_fields: BTreeSet::new(),
+            dropped_field_names: BTreeSet::new(),
             total_supply: Some(U256::ZERO),
-            decimal_nonce: None,
+            account_with_ambiguous_nonce: None,
             short_addresses: Vec::new(),
-            contracts: AffectedContracts::default(),
+            affected_contracts: AffectedContracts::default(),
         }
     }
 
     /// Returns an empty set with the same scratch directory.
-    pub(super) fn another(&self) -> Self {
-        Self::new(&self.scratch)
+    pub(super) fn empty_sibling(&self) -> Self {
+        Self::new(&self.scratch_path)
     }
 
     /// Adds a slot of the next account.
-    pub(super) fn add_slot(&mut self, slot: B256, value: B256) -> Result<(), StateFault> {
+    pub(super) fn add_slot(&mut self, slot: B256, value: B256) -> Result<(), StateImportFault> {
         if value.is_zero() {
             return Ok(());
         }
@@ -249,22 +249,23 @@ impl Accounts {
             keccak256(slot).as_slice(),
         ]
         .concat();
-        Ok(self.records.push(&key, &[slot.0, value.0].concat())?)
+        Ok(self.record_sorter.push(&key, &[slot.0, value.0].concat())?)
     }
 
-    pub(super) fn add(&mut self, account: &OldAccount) -> Result<(), StateFault> {
+    pub(super) fn add(&mut self, account: &OldAccount) -> Result<(), StateImportFault> {
         let key = [&self.account_count.to_be_bytes()[..], &[ACCOUNT_RECORD]].concat();
         self.account_count += 1;
-        self.contracts.inspect(account.address, &account.code);
+        self.affected_contracts
+            .inspect(account.address, &account.code);
         self.total_supply = self
             .total_supply
             .and_then(|sum| sum.checked_add(account.balance));
-        Ok(self.records.push(&key, &account.encode())?)
+        Ok(self.record_sorter.push(&key, &account.encode())?)
     }
 
     pub(super) fn note_dropped(&mut self, field: String) {
-        if self.dropped_fields.len() < MAX_DROPPED_FIELDS {
-            self.dropped_fields.insert(field);
+        if self.dropped_field_names.len() < MAX_DROPPED_FIELDS {
+            self.dropped_field_names.insert(field);
         }
     }
 
@@ -277,18 +278,18 @@ impl Accounts {
     /// Visits each account, followed by its slots.
     pub(super) fn for_each(
         self,
-        mut visit: impl FnMut(Entry) -> anyhow::Result<()>,
+        mut visit: impl FnMut(OldStateEntry) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
-        let mut records = self.records.sorted()?;
+        let mut records = self.record_sorter.sorted()?;
         let mut address = Address::ZERO;
         while let Some((key, record)) = records.next()? {
             let entry = if key[KIND_OFFSET] == ACCOUNT_RECORD {
                 let account = OldAccount::decode(&record);
                 address = account.address;
-                Entry::Account(account)
+                OldStateEntry::Account(account)
             } else {
                 let (slot, value) = record.split_at(32);
-                Entry::Slot(address, B256::from_slice(slot), U256::from_be_slice(value))
+                OldStateEntry::Slot(address, B256::from_slice(slot), U256::from_be_slice(value))
             };
             visit(entry)?;
         }
@@ -305,32 +306,41 @@ impl Accounts {
         writer: &mut TemplateWriter<'_>,
         stated_root: Option<B256>,
         mut lists: Option<&mut AllowLists>,
-        options: &Options,
-        report: &mut Report,
+        options: &ImportOptions,
+        report: &mut ImportReport,
         progress: &ProgressBar,
-    ) -> Result<(Vec<StandardContract>, SystemAccounts), StateFault> {
-        for field in &self.dropped_fields {
-            report.unsupported(&format!("alloc.*.{field}"), Reason::AccountField);
+    ) -> Result<(Vec<StandardContract>, DumpedSystemAccounts), StateImportFault> {
+        for field in &self.dropped_field_names {
+            report.unsupported(
+                &format!("alloc.*.{field}"),
+                FieldDeviationReason::AccountField,
+            );
         }
         for field in self.short_addresses {
             // Only Besu is known to accept these; elsewhere a digit was lost.
-            if report.client != Some(Client::Besu) {
+            if report.client != Some(OldChainClient::Besu) {
                 let why = Box::new(FieldFault::NoAddress);
-                return Err(StateFault::Field { field, why });
+                return Err(StateImportFault::Field { field, why });
             }
-            report.differs(&format!("alloc.{field}"), Reason::ShortAddress);
+            report.differs(
+                &format!("alloc.{field}"),
+                FieldDeviationReason::ShortAddress,
+            );
         }
 
-        begin(progress, "writing", self.account_count + self.slot_count);
+        begin_progress_step(progress, "writing", self.account_count + self.slot_count);
         let mut missing_contracts = options.standard_contracts.contracts().to_vec();
-        let mut records = self.records.sorted()?;
-        let mut accounts_by_hash = Sorter::new(&self.scratch);
+        let mut records = self.record_sorter.sorted()?;
+        let mut accounts_by_hash = ExternalSorter::new(&self.scratch_path);
         // The EIP-2935 contract, which stores the hashes of recent blocks.
         let history = history_account();
-        let mut unwritten_block_hashes = options.ancestry.as_ref().map(Ancestry::history_slots);
-        let is_axolotl_chain = report.client == Some(Client::Axolotl);
-        let mut system_accounts = SystemAccounts::default();
-        let mut missing_rules_contract = options.account_rules;
+        let mut unwritten_block_hashes = options
+            .ancestry
+            .as_ref()
+            .map(OldChainAncestry::history_slots);
+        let is_axolotl_chain = report.client == Some(OldChainClient::Axolotl);
+        let mut system_accounts = DumpedSystemAccounts::default();
+        let mut missing_rules_contract = options.account_rules_contract;
 
         let is_slot = |(key, _): &(Vec<u8>, Vec<u8>)| key[KIND_OFFSET] == SLOT_RECORD;
         let mut next_record = records.next()?;
@@ -348,13 +358,16 @@ impl Accounts {
                 _ if address == history.address => (history.account.nonce, history.code.clone()),
                 Some(contract) if old.code.is_empty() => (old.nonce.max(1), contract.code()),
                 _ if has_storage && old.nonce == 0 && old.code.is_empty() => {
-                    report.differs(&format!("alloc.{address}"), Reason::StorageAlone);
+                    report.differs(
+                        &format!("alloc.{address}"),
+                        FieldDeviationReason::StorageAlone,
+                    );
                     (1, Bytes::new())
                 }
                 _ => (old.nonce, old.code.clone()),
             };
 
-            system_accounts.has_roles |= address == PERMISSIONS_ADDRESS;
+            system_accounts.has_permissions_contract |= address == PERMISSIONS_ADDRESS;
             missing_rules_contract.take_if(|contract| *contract == address && !code.is_empty());
             let is_fork_schedule = is_axolotl_chain && address == FORKS_ADDRESS;
 
@@ -369,7 +382,10 @@ impl Accounts {
             let keeps_storage =
                 is_axolotl_chain || options.ancestry.is_some() || address != history.address;
             if has_storage && !keeps_storage {
-                report.differs(&format!("alloc.{address}"), Reason::BlockHashes);
+                report.differs(
+                    &format!("alloc.{address}"),
+                    FieldDeviationReason::BlockHashes,
+                );
             }
 
             let balance = match self.total_supply {
@@ -377,11 +393,11 @@ impl Accounts {
                 None => old.balance.min(U256::ONE << CAPPED_BALANCE_BITS),
             };
             if balance != old.balance {
-                report.differs(&format!("alloc.{address}"), Reason::Supply);
+                report.differs(&format!("alloc.{address}"), FieldDeviationReason::Supply);
             }
 
             if is_fork_schedule {
-                report.differs(&format!("alloc.{address}"), Reason::Schedules);
+                report.differs(&format!("alloc.{address}"), FieldDeviationReason::Schedules);
             } else {
                 writer.begin_account(&address, balance, nonce, &code)?;
             }
@@ -390,13 +406,13 @@ impl Accounts {
             let mut allow_list = lists
                 .as_deref_mut()
                 .and_then(|lists| lists.reset_for_account(&address));
-            let mut storage = StorageRoot::default();
+            let mut storage = StorageRootBuilder::default();
             let mut previous_slot = None;
             while let Some((key, record)) = next_record.take_if(|record| is_slot(record)) {
                 let slot = B256::from_slice(&record[..32]);
                 let value = U256::from_be_slice(&record[32..]);
                 if previous_slot.replace(slot) == Some(slot) {
-                    return Err(StateFault::SlotTwice(address, slot));
+                    return Err(StateImportFault::SlotTwice(address, slot));
                 }
                 storage.push(B256::from_slice(&key[KIND_OFFSET + 1..]), value);
 
@@ -410,7 +426,7 @@ impl Accounts {
                 if let Some(list) = allow_list.as_mut()
                     && !list.add_slot(slot, value)
                 {
-                    return Err(StateFault::LongList(address));
+                    return Err(StateImportFault::LongList(address));
                 }
 
                 progress.inc(1);
@@ -433,7 +449,7 @@ impl Accounts {
                 .storage_root
                 .is_some_and(|stated| stated != account.storage_root)
             {
-                return Err(StateFault::Storage(address));
+                return Err(StateImportFault::Storage(address));
             }
             accounts_by_hash.push(
                 keccak256(address).as_slice(),
@@ -457,12 +473,12 @@ impl Accounts {
             writer.end_account()?;
         }
 
-        begin(progress, "computing the state root", self.account_count);
+        begin_progress_step(progress, "computing the state root", self.account_count);
         let computed_root = state_root(accounts_by_hash.sorted()?, progress)?;
         if let Some(stated) = stated_root
             && stated != computed_root
         {
-            return Err(StateFault::Root {
+            return Err(StateImportFault::Root {
                 accounts: self.account_count,
                 found: computed_root,
                 stated,
@@ -471,14 +487,14 @@ impl Accounts {
         if let Some(ancestry) = &options.ancestry
             && ancestry.state_root != computed_root
         {
-            return Err(StateFault::OtherBlock {
+            return Err(StateImportFault::OtherBlock {
                 number: ancestry.head.number,
                 found: computed_root,
                 expected: ancestry.state_root,
             });
         }
         if let Some(contract) = missing_rules_contract {
-            return Err(StateFault::NoRules(contract));
+            return Err(StateImportFault::NoRules(contract));
         }
 
         report.state.accounts = self.account_count;
@@ -490,14 +506,17 @@ impl Accounts {
 }
 
 /// Computes the state root of accounts that are sorted by the hash of their address.
-fn state_root(mut accounts: Sorted, progress: &ProgressBar) -> Result<B256, StateFault> {
-    let mut root = AccountsRoot::default();
+fn state_root(
+    mut accounts: SortedRecords,
+    progress: &ProgressBar,
+) -> Result<B256, StateImportFault> {
+    let mut root = StateRootBuilder::default();
     let mut previous_address = None;
     while let Some((key, record)) = accounts.next()? {
         let (address, account) = record.split_at(Address::len_bytes());
         let address = Address::from_slice(address);
         if previous_address.replace(address) == Some(address) {
-            return Err(StateFault::AccountTwice(address));
+            return Err(StateImportFault::AccountTwice(address));
         }
         root.push(
             B256::from_slice(&key),
@@ -511,24 +530,24 @@ fn state_root(mut accounts: Sorted, progress: &ProgressBar) -> Result<B256, Stat
 /// Writes a template: a line for each account and slot, then the settings.
 pub(super) struct TemplateWriter<'a> {
     out: &'a mut dyn Write,
-    has_accounts: bool,
+    has_written_accounts: bool,
     /// Whether the current account has slots.
-    has_slots: bool,
+    current_account_has_slots: bool,
 }
 
 impl<'a> TemplateWriter<'a> {
-    pub(super) fn begin(out: &'a mut dyn Write) -> Result<Self, StateFault> {
+    pub(super) fn begin(out: &'a mut dyn Write) -> Result<Self, StateImportFault> {
         write!(out, "{{\n  \"alloc\": {{")?;
         Ok(Self {
             out,
-            has_accounts: false,
-            has_slots: false,
+            has_written_accounts: false,
+            current_account_has_slots: false,
         })
     }
 
     /// Writes the key of the next entry of `alloc`.
     fn write_key(&mut self, address: &Address) -> io::Result<()> {
-        let comma = if mem::replace(&mut self.has_accounts, true) {
+        let comma = if mem::replace(&mut self.has_written_accounts, true) {
             ","
         } else {
             ""
@@ -555,7 +574,7 @@ impl<'a> TemplateWriter<'a> {
     }
 
     fn slot(&mut self, slot: U256, value: U256) -> io::Result<()> {
-        let separator = if mem::replace(&mut self.has_slots, true) {
+        let separator = if mem::replace(&mut self.current_account_has_slots, true) {
             ","
         } else {
             ",\"storage\":{"
@@ -570,7 +589,7 @@ impl<'a> TemplateWriter<'a> {
     }
 
     fn end_account(&mut self) -> io::Result<()> {
-        let end = if mem::take(&mut self.has_slots) {
+        let end = if mem::take(&mut self.current_account_has_slots) {
             "}}"
         } else {
             "}"
@@ -579,13 +598,17 @@ impl<'a> TemplateWriter<'a> {
     }
 
     /// Adds an entry of `alloc`.
-    pub(super) fn account(&mut self, address: &Address, account: &Value) -> Result<(), StateFault> {
+    pub(super) fn account(
+        &mut self,
+        address: &Address,
+        account: &Value,
+    ) -> Result<(), StateImportFault> {
         self.write_key(address)?;
         Ok(write!(self.out, "{account}")?)
     }
 
     /// Closes `alloc`, and adds the fields of `settings`, which must be a non-empty object.
-    pub(super) fn finish(self, settings: &Value) -> Result<(), StateFault> {
+    pub(super) fn finish(self, settings: &Value) -> Result<(), StateImportFault> {
         let fields = format!("{settings:#}");
         Ok(writeln!(
             self.out,

@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 use alloy_primitives::{Address, B256, U256, address};
 
 use super::{
-    fields::{Field, Fields, SettingFault},
-    report::{Reason, Report},
+    fields::{ForeignSetting, SettingFault, UntranslatedSettings},
+    report::{FieldDeviationReason, ImportReport},
 };
-use crate::permissions::Members;
+use crate::permissions::RoleMembers;
 
 /// The most members that a list in a dump may have. Their roles take about 40 MB of memory.
 pub(super) const MAX_MEMBERS: usize = 100_000;
@@ -33,7 +33,7 @@ pub(super) struct AllowList {
     admins: BTreeSet<Address>,
     has_managers: bool,
     /// Whether the list was read from a state dump instead of the genesis.
-    is_from_state: bool,
+    is_from_state_dump: bool,
 }
 
 impl AllowList {
@@ -60,12 +60,12 @@ impl AllowList {
 
     /// Removes the settings under `keys` from `fields`, and returns the list that they define.
     fn take(
-        fields: &mut Fields,
+        fields: &mut UntranslatedSettings,
         keys: &[&str],
-        report: &mut Report,
+        report: &mut ImportReport,
     ) -> Result<Option<Self>, SettingFault> {
         let mut found: Option<Self> = None;
-        for field in keys.iter().flat_map(|key| fields.take_below(key)) {
+        for field in keys.iter().flat_map(|key| fields.take_subtree(key)) {
             let list = found.get_or_insert_default();
             let roles = [
                 ("adminaddresses", ADMIN),
@@ -73,15 +73,24 @@ impl AllowList {
                 ("enabledaddresses", ENABLED),
                 ("deployment", ENABLED),
             ];
-            if let Some((_, role)) = roles.into_iter().find(|(name, _)| field.is(name)) {
+            if let Some((_, role)) = roles
+                .into_iter()
+                .find(|(name, _)| field.normalized_path_ends_with(name))
+            {
                 for account in field.addresses()? {
                     list.add(account, role);
                 }
-                report.translated(&field.path, None, "axolotl.permissions", true.into(), None);
-            } else if field.is("blocktimestamp") {
-                let why = (field.number()? > 0).then_some(Reason::FromBlockZero);
                 report.translated(
-                    &field.path,
+                    &field.path_as_written,
+                    None,
+                    "axolotl.permissions",
+                    true.into(),
+                    None,
+                );
+            } else if field.normalized_path_ends_with("blocktimestamp") {
+                let why = (field.number()? > 0).then_some(FieldDeviationReason::FromBlockZero);
+                report.translated(
+                    &field.path_as_written,
                     Some(field.value),
                     "axolotl.permissions",
                     true.into(),
@@ -104,7 +113,10 @@ pub(super) struct AllowLists {
 
 impl AllowLists {
     /// Takes the lists out of a genesis.
-    pub(super) fn take(fields: &mut Fields, report: &mut Report) -> Result<Self, SettingFault> {
+    pub(super) fn take(
+        fields: &mut UntranslatedSettings,
+        report: &mut ImportReport,
+    ) -> Result<Self, SettingFault> {
         let senders = [".config.txallowlistconfig", ".params.transactionsallowlist"];
         let deployers = [
             ".config.contractdeployerallowlistconfig",
@@ -112,11 +124,12 @@ impl AllowLists {
             ".params.whitelists.deployment",
         ];
         // The list of older releases of Polygon Edge is off while it is empty.
-        let is_off = |field: &Field| {
-            field.is("whitelists.deployment") && field.value.as_array().is_some_and(Vec::is_empty)
+        let is_off = |field: &ForeignSetting| {
+            field.normalized_path_ends_with("whitelists.deployment")
+                && field.value.as_array().is_some_and(Vec::is_empty)
         };
         for field in fields.take_all(is_off) {
-            report.unsupported(&field.path, Reason::Unset);
+            report.unsupported(&field.path_as_written, FieldDeviationReason::Unset);
         }
         Ok(Self {
             senders: AllowList::take(fields, &senders, report)?,
@@ -133,17 +146,17 @@ impl AllowLists {
             _ => return None,
         };
         Some(list.insert(AllowList {
-            is_from_state: true,
+            is_from_state_dump: true,
             ..AllowList::default()
         }))
     }
 
     /// Drops the lists that a complete state does not hold. Subnet-EVM deletes a list's account
     /// when it switches the list off.
-    pub(super) fn drop_lists_absent_from_state(&mut self, report: &mut Report) {
+    pub(super) fn drop_lists_absent_from_state(&mut self, report: &mut ImportReport) {
         for list in [&mut self.senders, &mut self.deployers] {
-            if list.take_if(|list| !list.is_from_state).is_some() {
-                report.differs("allow lists", Reason::ListOff);
+            if list.take_if(|list| !list.is_from_state_dump).is_some() {
+                report.differs("allow lists", FieldDeviationReason::ListOff);
             }
         }
         if self.senders.is_none() && self.deployers.is_none() {
@@ -152,7 +165,7 @@ impl AllowLists {
     }
 
     /// Returns who gets which role.
-    pub(super) fn members(self, report: &mut Report) -> Members {
+    pub(super) fn members(self, report: &mut ImportReport) -> RoleMembers {
         let lists = || self.senders.iter().chain(&self.deployers);
 
         // An administrator assigns all roles on the new chain, so it must have administered every
@@ -163,14 +176,17 @@ impl AllowLists {
 
         for (applies, reason) in [
             (
-                lists().any(|list| list.is_from_state),
-                Reason::ListsFromState,
+                lists().any(|list| list.is_from_state_dump),
+                FieldDeviationReason::ListsFromState,
             ),
             (
                 lists().any(|list| list.has_managers) || !demoted.is_empty(),
-                Reason::Administrators,
+                FieldDeviationReason::Administrators,
             ),
-            (lists().next().is_some(), Reason::PermissionsContract),
+            (
+                lists().next().is_some(),
+                FieldDeviationReason::PermissionsContract,
+            ),
         ] {
             if applies {
                 report.differs("allow lists", reason);
@@ -183,10 +199,10 @@ impl AllowLists {
             Some(senders) => &list.members & senders,
             None => list.members,
         });
-        Members {
+        RoleMembers {
             administrators,
-            senders,
-            deployers,
+            sender_allow_list: senders,
+            deployer_allow_list: deployers,
         }
     }
 }

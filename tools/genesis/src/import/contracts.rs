@@ -12,10 +12,10 @@ use std::{
 use alloy_primitives::{Address, Selector, address, keccak256};
 
 use super::{
-    Options,
+    ImportOptions,
     fields::SettingFault,
-    report::{MAX_PER_REASON, Reason, Report},
-    translate::Client,
+    report::{FieldDeviationReason, ImportReport, MAX_PER_REASON},
+    translate::OldChainClient,
 };
 
 /// The usual addresses of Besu's ingress contracts. Any code at these addresses counts as
@@ -26,45 +26,45 @@ const NODE_INGRESS: Address = address!("0000000000000000000000000000000000009999
 const PUSH4: u8 = 0x63;
 
 /// Functions that show what a contract is for.
-static SELECTORS: LazyLock<[(Selector, Purpose); 9]> = LazyLock::new(|| {
+static SELECTORS: LazyLock<[(Selector, ContractPurpose); 9]> = LazyLock::new(|| {
     [
         // Besu and GoQuorum
         (
             "transactionAllowed(address,address,uint256,uint256,uint256,bytes)",
-            Purpose::CallableRules,
+            ContractPurpose::CallableRules,
         ),
         (
             "connectionAllowed(bytes32,bytes32,bytes16,uint16,bytes32,bytes32,bytes16,uint16)",
-            Purpose::NodeRules,
+            ContractPurpose::NodeRules,
         ),
         (
             "connectionAllowed(string,string,uint16)",
-            Purpose::NodeRules,
+            ContractPurpose::NodeRules,
         ),
         // GoQuorum, whose first model has none of the above
-        ("getNetworkBootStatus()", Purpose::AccountRules),
+        ("getNetworkBootStatus()", ContractPurpose::AccountRules),
         (
             "assignAccountRole(address,string,string)",
-            Purpose::AccountRules,
+            ContractPurpose::AccountRules,
         ),
         // Nethermind and OpenEthereum
-        ("allowedTxTypes(address)", Purpose::AccountRules),
+        ("allowedTxTypes(address)", ContractPurpose::AccountRules),
         (
             "allowedTxTypes(address,address,uint256)",
-            Purpose::AccountRules,
+            ContractPurpose::AccountRules,
         ),
         (
             "allowedTxTypes(address,address,uint256,uint256,bytes)",
-            Purpose::AccountRules,
+            ContractPurpose::AccountRules,
         ),
         // ERC-5805
-        ("getPastVotes(address,uint256)", Purpose::Votes),
+        ("getPastVotes(address,uint256)", ContractPurpose::Votes),
     ]
     .map(|(signature, purpose)| (Selector::from_slice(&keccak256(signature)[..4]), purpose))
 });
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Purpose {
+enum ContractPurpose {
     /// Decides who may send transactions, by the function that the new chain can call.
     CallableRules,
     /// Decides who may send transactions, by a function that the new chain cannot call.
@@ -77,15 +77,15 @@ enum Purpose {
 
 /// The contracts found so far that the migration affects, by purpose.
 #[derive(Default)]
-pub(super) struct AffectedContracts(BTreeMap<Purpose, BTreeSet<Address>>);
+pub(super) struct AffectedContracts(BTreeMap<ContractPurpose, BTreeSet<Address>>);
 
 impl AffectedContracts {
-    /// Records an account if its address or a selector in its code shows a [`Purpose`].
+    /// Records an account if its address or a selector in its code shows a [`ContractPurpose`].
     pub(super) fn inspect(&mut self, address: Address, code: &[u8]) {
         let by_address = match address {
             _ if code.is_empty() => return,
-            ACCOUNT_INGRESS => Some(Purpose::CallableRules),
-            NODE_INGRESS => Some(Purpose::NodeRules),
+            ACCOUNT_INGRESS => Some(ContractPurpose::CallableRules),
+            NODE_INGRESS => Some(ContractPurpose::NodeRules),
             _ => None,
         };
         let pushes = code.windows(5).filter(|bytes| bytes[0] == PUSH4);
@@ -105,29 +105,41 @@ impl AffectedContracts {
 
     /// Adds the contracts to the report. Fails on an account permissioning contract, unless the
     /// flags say who may send transactions.
-    pub(super) fn check(&self, options: &Options, report: &mut Report) -> Result<(), SettingFault> {
+    pub(super) fn check(
+        &self,
+        options: &ImportOptions,
+        report: &mut ImportReport,
+    ) -> Result<(), SettingFault> {
         for (purpose, addresses) in &self.0 {
             for address in addresses {
                 let reason = match purpose {
-                    Purpose::Votes if options.ancestry.is_some() => continue,
-                    Purpose::Votes => Reason::VoteCheckpoints,
+                    ContractPurpose::Votes if options.ancestry.is_some() => continue,
+                    ContractPurpose::Votes => FieldDeviationReason::VoteCheckpoints,
                     // On an Axolotl chain, the contract is left over from an earlier import, and
                     // has had no effect since.
-                    _ if report.client == Some(Client::Axolotl) => continue,
-                    Purpose::NodeRules => Reason::NodePermissioning,
-                    Purpose::CallableRules | Purpose::AccountRules
-                        if options.account_rules.is_some() =>
+                    _ if report.client == Some(OldChainClient::Axolotl) => continue,
+                    ContractPurpose::NodeRules => FieldDeviationReason::NodePermissioning,
+                    ContractPurpose::CallableRules | ContractPurpose::AccountRules
+                        if options.account_rules_contract.is_some() =>
                     {
-                        if options.account_rules == Some(*address) {
-                            Reason::PermissioningKept
+                        if options.account_rules_contract == Some(*address) {
+                            FieldDeviationReason::PermissioningKept
                         } else {
-                            Reason::PermissioningIndirect
+                            FieldDeviationReason::PermissioningIndirect
                         }
                     }
-                    _ if options.members.senders.is_some() => Reason::PermissioningReplaced,
-                    _ if options.ignore_permissioning => Reason::PermissioningIgnored,
-                    Purpose::CallableRules => return Err(SettingFault::CallableRules(*address)),
-                    Purpose::AccountRules => return Err(SettingFault::Permissioning(*address)),
+                    _ if options.granted_roles.sender_allow_list.is_some() => {
+                        FieldDeviationReason::PermissioningReplaced
+                    }
+                    _ if options.should_ignore_permissioning => {
+                        FieldDeviationReason::PermissioningIgnored
+                    }
+                    ContractPurpose::CallableRules => {
+                        return Err(SettingFault::CallableRules(*address));
+                    }
+                    ContractPurpose::AccountRules => {
+                        return Err(SettingFault::Permissioning(*address));
+                    }
                 };
                 report.differs(&format!("alloc.{address}"), reason);
             }

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! No method is trusted to be complete. Its result must have the state root of the head, or the
-//! next method is tried. Each step saves its progress in a [`Directory`], so the same command
+//! next method is tried. Each step saves its progress in a [`DownloadDirectory`], so the same command
 //! resumes after an interruption.
 //!
 //! A *rehearsal* is a trial import under another chain ID, while the old chain still runs. The
@@ -38,19 +38,19 @@ use indicatif::ProgressBar;
 use serde::{Deserialize, Serialize};
 
 use self::{
-    directory::{Directory, GENESIS, KEYS, PAGES, REPLAY, TEMPLATE, VALUES},
-    keys::{Key, Keys},
-    traces::Untraceable,
+    directory::{DownloadDirectory, GENESIS, KEYS, PAGES, REPLAY, TEMPLATE, VALUES},
+    keys::{Key, StateKeyCollector},
+    traces::NoWorkingTracer,
 };
 use super::{
-    Input, Options,
-    accounts::{Accounts, StateFault},
-    heights::{Ancestry, OldHead},
+    ImportOptions, InputFile,
+    accounts::{AccountCollector, StateImportFault},
+    heights::{OldChainAncestry, OldHead},
     in_file,
-    old_node::{HeadFault, OldNode, is_unsupported},
+    old_node::{OldHeadFault, OldNode, is_unsupported},
     read_settings,
     replay::{self, Replay, ReplayFault},
-    report::Report,
+    report::ImportReport,
     write_template,
 };
 
@@ -91,10 +91,12 @@ pub(super) enum IncompleteState {
 
 /// Returns whether an error concerns only the method that was tried.
 fn allows_another_method(error: &anyhow::Error) -> bool {
-    error.downcast_ref().is_some_and(StateFault::is_incomplete)
-        || error.is::<pages::Unsupported>()
+    error
+        .downcast_ref()
+        .is_some_and(StateImportFault::is_incomplete)
+        || error.is::<pages::StateListingUnsupported>()
         || error.is::<ReplayFault>()
-        || error.is::<Untraceable>()
+        || error.is::<NoWorkingTracer>()
         || error.is::<IncompleteState>()
 }
 
@@ -104,16 +106,16 @@ fn discredits_keys(error: &anyhow::Error) -> bool {
 }
 
 /// One run of `--from-rpc`.
-pub(super) struct Download<'a> {
+pub(super) struct OldStateDownload<'a> {
     node: &'a OldNode,
-    directory: Directory,
+    directory: DownloadDirectory,
     progress: &'a ProgressBar,
     /// The name of the genesis file, if there is one.
-    genesis_name: Option<String>,
+    genesis_file_name: Option<String>,
     last_tried_method: Method,
 }
 
-impl<'a> Download<'a> {
+impl<'a> OldStateDownload<'a> {
     /// Opens or creates the download for the template `out`.
     pub(super) fn open(
         node: &'a OldNode,
@@ -122,9 +124,9 @@ impl<'a> Download<'a> {
     ) -> anyhow::Result<Self> {
         Ok(Self {
             node,
-            directory: Directory::open(node, out)?,
+            directory: DownloadDirectory::open(node, out)?,
             progress,
-            genesis_name: None,
+            genesis_file_name: None,
             last_tried_method: Method::Pages,
         })
     }
@@ -137,18 +139,18 @@ impl<'a> Download<'a> {
     /// Downloads the state, and writes the template.
     pub(super) fn import(
         &mut self,
-        genesis: Option<Input<'_>>,
-        options: &mut Options,
-    ) -> anyhow::Result<Report> {
+        genesis: Option<InputFile<'_>>,
+        options: &mut ImportOptions,
+    ) -> anyhow::Result<ImportReport> {
         if let Some(mut genesis) = genesis {
             let copy = self.directory.file(GENESIS);
             let mut file = File::create(&copy).at("create", &copy)?;
             io::copy(&mut genesis.content, &mut file)
                 .with_context(|| format!("cannot copy {}", genesis.name))?;
-            self.genesis_name = Some(genesis.name);
+            self.genesis_file_name = Some(genesis.name);
         }
 
-        let follows_head = options.is_rehearsal && options.at_block.is_none();
+        let follows_head = options.is_rehearsal && options.last_old_block.is_none();
         let ancestry = self.choose_head(options)?;
         let verb = if self.directory.interrupted_head() == Some(ancestry.head) {
             "Resuming"
@@ -160,9 +162,9 @@ impl<'a> Download<'a> {
         self.set_target(ancestry, options)?;
 
         // Check the settings first, so that a mistake is not reported only after the download.
-        let accounts = &mut Accounts::new(self.directory.path());
+        let accounts = &mut AccountCollector::new(self.directory.path());
         read_settings(self.open_genesis()?, true, options, accounts, self.progress)
-            .map_err(|error| in_file(error, self.genesis_name.as_deref()))?;
+            .map_err(|error| in_file(error, self.genesis_file_name.as_deref()))?;
 
         // Start with the method that worked in the rehearsal. The old chain is frozen during the
         // final import, so time spent on a method that is known to fail would be downtime.
@@ -173,7 +175,7 @@ impl<'a> Download<'a> {
         for method in methods {
             self.last_tried_method = method;
             if let Some(failure) = failures.last() {
-                if failure.is::<StateFault>() {
+                if failure.is::<StateImportFault>() {
                     self.note("The node cannot list its state: it lacks preimages");
                 } else {
                     self.note(&format!("Trying another way, because {failure:#}"));
@@ -203,7 +205,8 @@ impl<'a> Download<'a> {
 
         // Return the most informative failure. A node with default settings serves neither pages
         // nor traces, so those failures say less than one that shows the keys to be wrong.
-        let relevance = |error: &anyhow::Error| (discredits_keys(error), error.is::<Untraceable>());
+        let relevance =
+            |error: &anyhow::Error| (discredits_keys(error), error.is::<NoWorkingTracer>());
         Err(failures
             .into_iter()
             .max_by_key(relevance)
@@ -212,33 +215,37 @@ impl<'a> Download<'a> {
 
     /// Chooses the block whose state is downloaded. Without `--at-block`, an interrupted download
     /// keeps its block, unless that block is outdated or the node has pruned its state.
-    fn choose_head(&self, options: &Options) -> anyhow::Result<Ancestry> {
-        let mut at_block = options.at_block;
+    fn choose_head(&self, options: &ImportOptions) -> anyhow::Result<OldChainAncestry> {
+        let mut at_block = options.last_old_block;
         if let (None, Some(head)) = (at_block, self.directory.interrupted_head())
             && self.node.has_state(head.number)?
         {
             match self.check_frozen(head, options) {
                 Ok(()) => at_block = Some(head.number),
-                Err(error) if error.is::<HeadFault>() => {}
+                Err(error) if error.is::<OldHeadFault>() => {}
                 Err(error) => return Err(error),
             }
         }
 
         let ancestry = self.node.ancestry(at_block)?;
-        if options.at_block.is_some() {
+        if options.last_old_block.is_some() {
             self.check_frozen(ancestry.head, options)?;
         }
         Ok(ancestry)
     }
 
     /// Makes the head of `ancestry` the block whose state is downloaded.
-    fn set_target(&mut self, ancestry: Ancestry, options: &mut Options) -> Result<(), FileError> {
+    fn set_target(
+        &mut self,
+        ancestry: OldChainAncestry,
+        options: &mut ImportOptions,
+    ) -> Result<(), FileError> {
         self.directory.set_target(&ancestry)?;
         options.continue_after(ancestry);
         Ok(())
     }
 
-    fn check_frozen(&self, head: OldHead, options: &Options) -> anyhow::Result<()> {
+    fn check_frozen(&self, head: OldHead, options: &ImportOptions) -> anyhow::Result<()> {
         if options.is_rehearsal {
             return Ok(());
         }
@@ -248,18 +255,18 @@ impl<'a> Download<'a> {
     }
 
     /// Opens the directory's copy of the genesis, under the name of the original file.
-    fn open_genesis(&self) -> anyhow::Result<Option<Input<'static>>> {
+    fn open_genesis(&self) -> anyhow::Result<Option<InputFile<'static>>> {
         let open = |name| {
-            Ok(Input {
+            Ok(InputFile {
                 name,
-                ..Input::open(&self.directory.file(GENESIS))?
+                ..InputFile::open(&self.directory.file(GENESIS))?
             })
         };
-        self.genesis_name.clone().map(open).transpose()
+        self.genesis_file_name.clone().map(open).transpose()
     }
 
     /// Imports the state by listing it with the node's debug API.
-    fn by_pages(&self, options: &Options) -> anyhow::Result<Report> {
+    fn by_pages(&self, options: &ImportOptions) -> anyhow::Result<ImportReport> {
         let head = target(options).head;
         let dump = self.directory.file(PAGES);
         pages::download(self.node, head, &dump, self.progress)
@@ -269,10 +276,14 @@ impl<'a> Download<'a> {
 
     /// Imports the state by executing the old blocks to find its keys. With `follows_head`, the
     /// target then moves to the node's newest block, because the replay may have taken hours.
-    fn by_replay(&mut self, options: &mut Options, follows_head: bool) -> anyhow::Result<Report> {
+    fn by_replay(
+        &mut self,
+        options: &mut ImportOptions,
+        follows_head: bool,
+    ) -> anyhow::Result<ImportReport> {
         let path = self.directory.file(REPLAY);
         let scratch = self.directory.path();
-        let genesis = replay::Genesis::read(|| self.open_genesis(), scratch, self.progress)?;
+        let genesis = replay::ReplayGenesis::read(|| self.open_genesis(), scratch, self.progress)?;
         let head = target(options).head.number;
         let mut replay = Replay::open(self.node, genesis, &path, head, self.progress)?;
 
@@ -298,12 +309,12 @@ impl<'a> Download<'a> {
         let findings = replay.finish(|address, slot| keys.add(Key { address, slot }))?;
         let mut report = self.by_keys(keys, options)?;
         report.replay = findings.comparison;
-        report.first_transaction = findings.first_transaction;
+        report.first_transaction = findings.first_transaction_hash;
         Ok(report)
     }
 
     /// Imports the state by having the node trace its blocks to find the keys.
-    fn by_traces(&self, options: &Options) -> anyhow::Result<Report> {
+    fn by_traces(&self, options: &ImportOptions) -> anyhow::Result<ImportReport> {
         self.note("Tracing the blocks");
         let (mut keys, first) = self.untraced_keys(options)?;
         let heights = first..=target(options).head.number;
@@ -313,10 +324,10 @@ impl<'a> Download<'a> {
     }
 
     /// Returns the keys that no block shows, and the first block after the genesis.
-    fn untraced_keys(&self, options: &Options) -> anyhow::Result<(Keys, u64)> {
+    fn untraced_keys(&self, options: &ImportOptions) -> anyhow::Result<(StateKeyCollector, u64)> {
         let scratch = self.directory.path();
         let head = target(options).head.number;
-        let mut keys = Keys::new(scratch);
+        let mut keys = StateKeyCollector::new(scratch);
         let origin = keys.add_untraced(
             self.node,
             self.open_genesis()?,
@@ -328,7 +339,11 @@ impl<'a> Download<'a> {
     }
 
     /// Downloads the values of `keys` at the target block, and imports them.
-    fn by_keys(&self, keys: Keys, options: &Options) -> anyhow::Result<Report> {
+    fn by_keys(
+        &self,
+        keys: StateKeyCollector,
+        options: &ImportOptions,
+    ) -> anyhow::Result<ImportReport> {
         let head = target(options).head;
         let root = target(options).state_root;
         let dump = self.directory.file(VALUES);
@@ -340,8 +355,8 @@ impl<'a> Download<'a> {
         // Here a wrong root means that keys are missing, so replace the errors that blame a dump.
         self.convert(&dump, options)
             .map_err(|error| match error.downcast_ref() {
-                Some(&StateFault::Storage(address)) => IncompleteState::Slots(address).into(),
-                Some(&StateFault::Root {
+                Some(&StateImportFault::Storage(address)) => IncompleteState::Slots(address).into(),
+                Some(&StateImportFault::Root {
                     accounts,
                     found,
                     stated,
@@ -376,10 +391,10 @@ impl<'a> Download<'a> {
     }
 
     /// Writes the template from the downloaded `dump`.
-    fn convert(&self, dump: &Path, options: &Options) -> anyhow::Result<Report> {
-        let dump = Input {
+    fn convert(&self, dump: &Path, options: &ImportOptions) -> anyhow::Result<ImportReport> {
+        let dump = InputFile {
             name: format!("the state of block {}", target(options).head.number),
-            ..Input::open(dump)?
+            ..InputFile::open(dump)?
         };
         let file = File::create(self.template_path()).at("create", &self.template_path())?;
         let genesis = self.open_genesis()?;
@@ -431,7 +446,7 @@ impl<'a> Download<'a> {
 }
 
 /// Returns the block that is being downloaded.
-fn target(options: &Options) -> &Ancestry {
+fn target(options: &ImportOptions) -> &OldChainAncestry {
     options
         .ancestry
         .as_ref()

@@ -11,7 +11,7 @@ use axolotl_ledger::{
 };
 use serde_json::{Map, Value};
 
-use super::format::ForeignFormat;
+use super::format::UnsupportedGenesisFormat;
 
 /// The most settings in a genesis. The largest real files list a few hundred validators, with six
 /// settings each.
@@ -52,7 +52,7 @@ pub(super) enum SettingFault {
         "this is {0}, which cannot be imported; pass the chain's EVM accounts with --state and --chain-id, and its settings \
          and roles as flags"
     )]
-    Foreign(ForeignFormat),
+    Foreign(UnsupportedGenesisFormat),
     #[error(
         "`{path}`: the accounts of block 0 are in the old chain's database; pass a dump with --state"
     )]
@@ -97,60 +97,60 @@ pub(super) enum SettingFault {
 
 impl SettingFault {
     /// Returns the fault for a restriction, with the flag that grants the right which it restricts.
-    pub(super) fn restriction(field: &Field) -> Self {
+    pub(super) fn restriction(field: &ForeignSetting) -> Self {
         let flag = if field.restricts_deployers() {
             "--deployer"
         } else {
             "--sender"
         };
-        let path = field.path.clone();
+        let path = field.path_as_written.clone();
         Self::Restriction { path, flag }
     }
 }
 
 /// One setting of a foreign genesis.
 #[derive(Clone, Debug)]
-pub(super) struct Field {
+pub(super) struct ForeignSetting {
     /// The setting's path as the file spells it, for messages and the report.
-    pub(super) path: String,
+    pub(super) path_as_written: String,
     /// The normalized path, for matching, such as `.config.chainid`: each name is in lower case and
     /// follows a dot, and an outer `genesis` object is left out.
-    pub(super) key: String,
+    pub(super) normalized_path: String,
     /// The first block, or the time, of the transition that the setting belongs to. 0 if the
     /// setting is not part of a transition.
-    pub(super) from_block: u64,
+    pub(super) transition_block_or_time: u64,
     pub(super) value: Value,
 }
 
-impl Field {
+impl ForeignSetting {
     /// Returns whether the key ends with these dot-separated names.
-    pub(super) fn is(&self, names: &str) -> bool {
-        self.key
+    pub(super) fn normalized_path_ends_with(&self, names: &str) -> bool {
+        self.normalized_path
             .strip_suffix(names)
             .is_some_and(|parents| parents.ends_with('.'))
     }
 
     /// Returns whether a restriction is about creating contracts, and not about sending.
     pub(super) fn restricts_deployers(&self) -> bool {
-        self.key.contains("deploy")
+        self.normalized_path.contains("deploy")
     }
 
     /// Returns whether this field is the setting `key`, or is nested in that setting.
     pub(super) fn is_in(&self, key: &str) -> bool {
-        self.key
+        self.normalized_path
             .strip_prefix(key)
             .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
     }
 
     fn fault(&self, why: FieldFault) -> SettingFault {
         SettingFault::Value {
-            path: self.path.clone(),
+            path: self.path_as_written.clone(),
             why: Box::new(why),
         }
     }
 
     pub(super) fn expected(&self, expected: &'static str) -> SettingFault {
-        let path = self.path.clone();
+        let path = self.path_as_written.clone();
         SettingFault::Form { path, expected }
     }
 
@@ -168,7 +168,7 @@ impl Field {
     }
 
     /// Reads `true` or `false`, which Besu also takes in quotes.
-    pub(super) fn switch(&self) -> Result<bool, SettingFault> {
+    pub(super) fn boolean(&self) -> Result<bool, SettingFault> {
         let quoted = || self.value.as_str()?.to_ascii_lowercase().parse().ok();
         self.value
             .as_bool()
@@ -206,30 +206,30 @@ impl Field {
 
 /// The settings that have not been translated yet.
 #[derive(Default)]
-pub(super) struct Fields(Vec<Field>);
+pub(super) struct UntranslatedSettings(Vec<ForeignSetting>);
 
-impl Fields {
+impl UntranslatedSettings {
     pub(super) fn of(document: Map<String, Value>) -> Result<Self, SettingFault> {
         let mut fields = Self::default();
-        fields.add(Field {
-            path: String::new(),
-            key: String::new(),
-            from_block: 0,
+        fields.add(ForeignSetting {
+            path_as_written: String::new(),
+            normalized_path: String::new(),
+            transition_block_or_time: 0,
             value: Value::Object(document),
         })?;
         Ok(fields)
     }
 
     /// Adds a field, and flattens nested objects and lists of objects into one field per value.
-    fn add(&mut self, field: Field) -> Result<(), SettingFault> {
-        if self.0.len() >= MAX_FIELDS || field.path.len() > MAX_PATH_BYTES {
+    fn add(&mut self, field: ForeignSetting) -> Result<(), SettingFault> {
+        if self.0.len() >= MAX_FIELDS || field.path_as_written.len() > MAX_PATH_BYTES {
             return Err(SettingFault::TooMany);
         }
 
-        let Field {
-            path,
-            key,
-            from_block,
+        let ForeignSetting {
+            path_as_written: path,
+            normalized_path: key,
+            transition_block_or_time: from_block,
             value,
         } = field;
         match value {
@@ -251,10 +251,10 @@ impl Fields {
                         return Err(SettingFault::Twice { path });
                     }
 
-                    self.add(Field {
-                        path,
-                        key,
-                        from_block,
+                    self.add(ForeignSetting {
+                        path_as_written: path,
+                        normalized_path: key,
+                        transition_block_or_time: from_block,
                         value,
                     })?;
                 }
@@ -262,28 +262,28 @@ impl Fields {
             Value::Array(items) if items.iter().any(Value::is_object) => {
                 for mut value in items {
                     let block = take_block(&mut value, &path)?;
-                    self.add(Field {
-                        path: block.map_or_else(
+                    self.add(ForeignSetting {
+                        path_as_written: block.map_or_else(
                             || format!("{path}[]"),
                             |block| format!("{path}[block {block}]"),
                         ),
-                        key: key.clone(),
-                        from_block: block.unwrap_or(from_block),
+                        normalized_path: key.clone(),
+                        transition_block_or_time: block.unwrap_or(from_block),
                         value,
                     })?;
                 }
             }
-            value => self.0.push(Field {
-                path,
-                key,
-                from_block,
+            value => self.0.push(ForeignSetting {
+                path_as_written: path,
+                normalized_path: key,
+                transition_block_or_time: from_block,
                 value,
             }),
         }
         Ok(())
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Field> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &ForeignSetting> {
         self.0.iter()
     }
 
@@ -295,11 +295,14 @@ impl Fields {
     }
 
     /// Removes and returns the setting `key`, with all fields nested in it.
-    pub(super) fn take_below(&mut self, key: &str) -> Vec<Field> {
+    pub(super) fn take_subtree(&mut self, key: &str) -> Vec<ForeignSetting> {
         self.take_all(|field| field.is_in(key))
     }
 
-    pub(super) fn take_all(&mut self, mut is_wanted: impl FnMut(&Field) -> bool) -> Vec<Field> {
+    pub(super) fn take_all(
+        &mut self,
+        mut is_wanted: impl FnMut(&ForeignSetting) -> bool,
+    ) -> Vec<ForeignSetting> {
         self.0.extract_if(.., |field| is_wanted(field)).collect()
     }
 }
@@ -315,10 +318,10 @@ fn take_block(item: &mut Value, path: &str) -> Result<Option<u64>, SettingFault>
         return Ok(None);
     };
 
-    let block = Field {
-        path: format!("{path}[].block"),
-        key: String::new(),
-        from_block: 0,
+    let block = ForeignSetting {
+        path_as_written: format!("{path}[].block"),
+        normalized_path: String::new(),
+        transition_block_or_time: 0,
         value,
     };
     block.number().map(Some)

@@ -1,7 +1,7 @@
 //! Recognizes the format of a genesis. Many formats have a `config` or `params`, so those names
 //! alone prove nothing.
 
-use super::fields::{Fields, SettingFault};
+use super::fields::{SettingFault, UntranslatedSettings};
 
 /// Fields, in lower case, in which other formats keep their state. The reader skips these fields,
 /// so that a file of any size is recognized.
@@ -45,7 +45,7 @@ const POLYGON_EDGE_FIELDS: [&str; 10] = [
 
 /// A format that is recognized, but not imported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum ForeignFormat {
+pub(super) enum UnsupportedGenesisFormat {
     #[error("a chainspec of Nethermind or OpenEthereum")]
     Chainspec,
     #[error("a genesis of CometBFT or the Cosmos SDK")]
@@ -54,8 +54,8 @@ pub(super) enum ForeignFormat {
     Substrate,
 }
 
-impl ForeignFormat {
-    fn of(fields: &Fields) -> Option<Self> {
+impl UnsupportedGenesisFormat {
+    fn of(fields: &UntranslatedSettings) -> Option<Self> {
         let chainspec_parts = [".accounts", ".engine", ".params", ".seal"]
             .into_iter()
             .filter(|part| fields.has(&[*part]))
@@ -75,7 +75,7 @@ impl ForeignFormat {
 }
 
 /// Returns whether a genesis is one of Polygon Edge.
-pub(super) fn is_polygon_edge(fields: &Fields) -> bool {
+pub(super) fn is_polygon_edge(fields: &UntranslatedSettings) -> bool {
     fields.has(&POLYGON_EDGE_FIELDS)
         || (fields.has(&[".params.chainid"])
             && fields.has(&[".alloc"])
@@ -83,7 +83,7 @@ pub(super) fn is_polygon_edge(fields: &Fields) -> bool {
 }
 
 /// Checks that the fields are those of a genesis that can be translated.
-pub(super) fn check(fields: &Fields, has_dump: bool) -> Result<(), SettingFault> {
+pub(super) fn check(fields: &UntranslatedSettings, has_dump: bool) -> Result<(), SettingFault> {
     if fields.has(&[".axolotl", ".config.axolotl"]) {
         return Err(SettingFault::Own);
     }
@@ -95,7 +95,7 @@ pub(super) fn check(fields: &Fields, has_dump: bool) -> Result<(), SettingFault>
         return Ok(());
     }
 
-    if let Some(format) = ForeignFormat::of(fields) {
+    if let Some(format) = UnsupportedGenesisFormat::of(fields) {
         return Err(SettingFault::Foreign(format));
     }
     if fields.has(&[".accounts", ".root"]) {

@@ -17,7 +17,7 @@ use serde::{
 };
 use serde_json::{Value, json, value::RawValue};
 
-use super::report::{Reason, Report};
+use super::report::{FieldDeviationReason, ImportReport};
 
 /// The number of recent blocks whose hashes `BLOCKHASH` returns.
 pub(super) const BLOCKHASH_WINDOW: u64 = 256;
@@ -32,7 +32,7 @@ const MAX_SHOWN_TIME: u64 = 253_402_300_799;
 
 /// Why the heights cannot be kept.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum HeightFault {
+pub(super) enum KeepHeightsFault {
     #[error(
         "the dump does not name its block; pass --keep-heights=URL with a node of the old chain, or --keep-heights=FILE with \
          its last {BLOCKHASH_WINDOW} blocks"
@@ -150,13 +150,13 @@ impl OldHead {
 
 /// What a chain needs to continue after the old head.
 #[derive(Debug)]
-pub(super) struct Ancestry {
+pub(super) struct OldChainAncestry {
     pub(super) head: OldHead,
     pub(super) state_root: B256,
     /// The head's gas limit, which validators may have moved far from the genesis's.
-    pub(super) gas_limit: Option<u64>,
+    pub(super) head_gas_limit: Option<u64>,
     /// The hashes of the head and its ancestors, newest first.
-    hashes: Vec<B256>,
+    hashes_newest_first: Vec<B256>,
 }
 
 /// Returns the lowest block whose hash a contract can read in the block after `head`.
@@ -164,16 +164,16 @@ pub(super) fn oldest_readable(head: u64) -> u64 {
     head.saturating_sub(BLOCKHASH_WINDOW - 1)
 }
 
-impl Ancestry {
-    fn new(head: OldHead, state_root: B256, hashes: Vec<B256>) -> Result<Self, HeightFault> {
+impl OldChainAncestry {
+    fn new(head: OldHead, state_root: B256, hashes: Vec<B256>) -> Result<Self, KeepHeightsFault> {
         if head.number >= MAX_ORIGIN {
-            return Err(HeightFault::TooHigh(head.number));
+            return Err(KeepHeightsFault::TooHigh(head.number));
         }
         Ok(Self {
             head,
             state_root,
-            gas_limit: None,
-            hashes,
+            head_gas_limit: None,
+            hashes_newest_first: hashes,
         })
     }
 
@@ -182,12 +182,12 @@ impl Ancestry {
         blocks: &[OldBlock],
         oldest: u64,
         head: u64,
-    ) -> Result<Self, HeightFault> {
+    ) -> Result<Self, KeepHeightsFault> {
         let find = |number| {
             blocks
                 .iter()
                 .find(|block| block.number() == number)
-                .ok_or(HeightFault::Missing(number))
+                .ok_or(KeepHeightsFault::Missing(number))
         };
 
         let head_block = find(head)?;
@@ -196,7 +196,7 @@ impl Ancestry {
         for number in (oldest..head).rev() {
             let block = find(number)?;
             if block.hash != child.parent_hash {
-                return Err(HeightFault::Unlinked(number));
+                return Err(KeepHeightsFault::Unlinked(number));
             }
             hashes.push(block.hash);
             child = block;
@@ -208,14 +208,14 @@ impl Ancestry {
             timestamp: head_block.timestamp.to(),
         };
         Ok(Self {
-            gas_limit: head_block.gas_limit.map(|gas| gas.saturating_to()),
+            head_gas_limit: head_block.gas_limit.map(|gas| gas.saturating_to()),
             ..Self::new(head, head_block.state_root, hashes)?
         })
     }
 
     /// Reads a sequence of blocks, JSON-RPC responses with blocks, or arrays of either.
-    pub(super) fn of_file(text: &str, at_block: Option<u64>) -> Result<Self, HeightFault> {
-        let malformed = |error| HeightFault::NoBlocks(Some(error));
+    pub(super) fn of_file(text: &str, at_block: Option<u64>) -> Result<Self, KeepHeightsFault> {
+        let malformed = |error| KeepHeightsFault::NoBlocks(Some(error));
         let mut blocks = Vec::new();
         for json in serde_json::Deserializer::from_str(text).into_iter::<&RawValue>() {
             let json = json.map_err(malformed)?;
@@ -228,13 +228,18 @@ impl Ancestry {
         }
 
         let highest = blocks.iter().map(OldBlock::number).max();
-        let head = at_block.or(highest).ok_or(HeightFault::NoBlocks(None))?;
+        let head = at_block
+            .or(highest)
+            .ok_or(KeepHeightsFault::NoBlocks(None))?;
         Self::of_blocks(&blocks, oldest_readable(head), head)
     }
 
     /// Reads the first line of `axolotl snapshot dump`, which names only the head. The hashes of
     /// earlier blocks are in the dump's state.
-    pub(super) fn of_dump(beginning: &[u8], at_block: Option<u64>) -> Result<Self, HeightFault> {
+    pub(super) fn of_dump(
+        beginning: &[u8],
+        at_block: Option<u64>,
+    ) -> Result<Self, KeepHeightsFault> {
         #[derive(Deserialize)]
         struct FirstLine {
             root: B256,
@@ -243,17 +248,20 @@ impl Ancestry {
 
         let line = BufReader::new(user_file::decoded(beginning)).lines().next();
         let line = line.and_then(|line| serde_json::from_str(&line.ok()?).ok());
-        let FirstLine { root, head } = line.ok_or(HeightFault::Unnamed)?;
+        let FirstLine { root, head } = line.ok_or(KeepHeightsFault::Unnamed)?;
         if at_block.is_some_and(|number| number != head.number) {
-            return Err(HeightFault::OtherHeight(head.number));
+            return Err(KeepHeightsFault::OtherHeight(head.number));
         }
         Self::new(head, root, vec![head.hash])
     }
 
     /// Returns height and hash of the newest block that no reorganization should replace.
     pub(super) fn settled(&self) -> (u64, B256) {
-        let depth = (self.hashes.len() - 1).min(REORG_DEPTH as usize);
-        (self.head.number - depth as u64, self.hashes[depth])
+        let depth = (self.hashes_newest_first.len() - 1).min(REORG_DEPTH as usize);
+        (
+            self.head.number - depth as u64,
+            self.hashes_newest_first[depth],
+        )
     }
 
     /// Returns the hashes as storage of the EIP-2935 contract, which `BLOCKHASH` reads.
@@ -262,16 +270,20 @@ impl Ancestry {
             .rev()
             .map(|number| U256::from(number % HISTORY_SERVE_WINDOW as u64));
         slots
-            .zip(self.hashes.iter().map(|hash| U256::from_be_bytes(hash.0)))
+            .zip(
+                self.hashes_newest_first
+                    .iter()
+                    .map(|hash| U256::from_be_bytes(hash.0)),
+            )
             .collect()
     }
 
     /// Makes the genesis the block after the head.
-    pub(super) fn apply(&self, settings: &mut Value, report: &mut Report) {
+    pub(super) fn apply(&self, settings: &mut Value, report: &mut ImportReport) {
         let OldHead { number, hash, .. } = self.head;
         let timestamp = self.head.seconds();
         if timestamp != self.head.timestamp {
-            report.differs("timestamp", Reason::Nanoseconds);
+            report.differs("timestamp", FieldDeviationReason::Nanoseconds);
         }
 
         settings["number"] = json!(U64::from(number + 1));

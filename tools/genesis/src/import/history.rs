@@ -14,15 +14,17 @@ use std::{
 
 use alloy_primitives::{B256, U64};
 use anyhow::Context;
-use axolotl_old_chain::{CopyError, CopyWriter, ProofFault, ProvenBlock, check_block_hash};
+use axolotl_old_chain::{
+    ChainCopyError, ChainCopyWriter, ProofFault, ProvenBlock, check_block_hash,
+};
 use indicatif::ProgressBar;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::{
-    begin,
+    begin_progress_step,
     heights::{OldHead, REORG_DEPTH},
-    old_node::{HeadFault, OldNode, is_unsupported},
+    old_node::{OldHeadFault, OldNode, is_unsupported},
 };
 
 /// The time between commits of the copy, which is the most work that an interruption loses.
@@ -40,7 +42,7 @@ type Block = Map<String, Value>;
 
 /// Why the old blocks cannot be copied.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum HistoryFault {
+pub(super) enum HistoryCopyFault {
     #[error(
         "old block {number} cannot be proven: {fault}. Only chains of QBFT, IBFT, Clique and Axolotl can be copied. For \
          another engine, omit --history, and keep an old node as HISTORY_URL"
@@ -65,7 +67,7 @@ pub(super) enum HistoryFault {
 
 /// What a copy has, for the report.
 #[derive(Debug, Serialize)]
-pub(super) struct CopySummary {
+pub(super) struct HistoryCopySummary {
     pub(super) directory: String,
     pub(super) first_block: u64,
     pub(super) last_block: u64,
@@ -75,27 +77,27 @@ pub(super) struct CopySummary {
 }
 
 /// Extends the copy in a directory with the blocks of a node.
-pub(super) struct Copier<'a> {
+pub(super) struct HistoryCopier<'a> {
     node: &'a OldNode,
     directory: PathBuf,
-    writer: CopyWriter,
+    writer: ChainCopyWriter,
     /// Whether `eth_getBlockReceipts` is worth a try. GoQuorum and older releases lack it.
-    has_block_receipts: bool,
+    may_support_block_receipts: bool,
 }
 
-impl<'a> Copier<'a> {
+impl<'a> HistoryCopier<'a> {
     /// Opens or creates the copy. What can be checked without copying is checked now, since the
     /// download of the state comes first, and may take hours.
     pub(super) fn open(node: &'a OldNode, directory: &Path) -> anyhow::Result<Self> {
         let number = node.height()?;
         let head: Value = node.get("eth_getBlockByNumber", &json!([U64::from(number), false]))?;
-        check_block_hash(&head).map_err(|fault| HistoryFault::OtherEngine { number, fault })?;
+        check_block_hash(&head).map_err(|fault| HistoryCopyFault::OtherEngine { number, fault })?;
 
         let copier = Self {
             node,
             directory: path::absolute(directory)?,
-            writer: CopyWriter::open(directory, node.chain_id)?,
-            has_block_receipts: true,
+            writer: ChainCopyWriter::open(directory, node.chain_id)?,
+            may_support_block_receipts: true,
         };
         copier.common_height(number)?;
         Ok(copier)
@@ -106,7 +108,7 @@ impl<'a> Copier<'a> {
         &mut self,
         head: OldHead,
         progress: &ProgressBar,
-    ) -> anyhow::Result<CopySummary> {
+    ) -> anyhow::Result<HistoryCopySummary> {
         if let Some(common) = self.common_height(head.number)? {
             self.writer.rewind(common)?;
         }
@@ -117,7 +119,7 @@ impl<'a> Copier<'a> {
         let added_blocks = (head.number + 1).saturating_sub(next_height);
 
         // Commit even after a failure: the blocks before it are proven, so the next run keeps them.
-        begin(progress, "copying blocks", added_blocks);
+        begin_progress_step(progress, "copying blocks", added_blocks);
         let appended = self.append(next_height..=head.number, progress);
         let committed = self.writer.commit();
         appended.context("cannot copy the old blocks")?;
@@ -126,10 +128,10 @@ impl<'a> Copier<'a> {
         // Each block has the hash that its child names, so checking the head proves all blocks.
         let copy = self.writer.committed();
         if copy.hash_at(head.number)? != head.hash {
-            return Err(HeadFault::Reorganized(head.number).into());
+            return Err(OldHeadFault::Reorganized(head.number).into());
         }
-        let heights = copy.heights().ok_or(CopyError::Lacks(head.number))?;
-        Ok(CopySummary {
+        let heights = copy.heights().ok_or(ChainCopyError::Lacks(head.number))?;
+        Ok(HistoryCopySummary {
             directory: self.directory.display().to_string(),
             first_block: *heights.start(),
             last_block: *heights.end(),
@@ -147,7 +149,7 @@ impl<'a> Copier<'a> {
         };
         let agrees_at = |height| {
             let is_comparable = heights.contains(&height) && height <= head;
-            anyhow::Ok(is_comparable && self.node.has(height, copy.hash_at(height)?)?)
+            anyhow::Ok(is_comparable && self.node.has_block(height, copy.hash_at(height)?)?)
         };
 
         let has_same_chain_id = copy.chain_id() == self.node.chain_id;
@@ -164,7 +166,7 @@ impl<'a> Copier<'a> {
         if has_same_chain_id && agrees_at(settled)? {
             return Ok(Some(settled));
         }
-        Err(HistoryFault::OtherChain(self.directory.clone()).into())
+        Err(HistoryCopyFault::OtherChain(self.directory.clone()).into())
     }
 
     fn append(
@@ -199,9 +201,9 @@ impl<'a> Copier<'a> {
 
     /// Returns the receipts of each block of a group.
     fn receipts_of(&mut self, group: &[FetchedBlock]) -> anyhow::Result<Vec<Vec<Value>>> {
-        if self.has_block_receipts {
+        if self.may_support_block_receipts {
             match receipts_by_block(self.node, group) {
-                Err(error) if is_unsupported(&error) => self.has_block_receipts = false,
+                Err(error) if is_unsupported(&error) => self.may_support_block_receipts = false,
                 outcome => return outcome,
             }
         }
@@ -217,7 +219,7 @@ struct FetchedBlock {
 }
 
 impl FetchedBlock {
-    fn new(number: u64, block: Block) -> Result<Self, HistoryFault> {
+    fn new(number: u64, block: Block) -> Result<Self, HistoryCopyFault> {
         #[derive(Deserialize)]
         struct Transaction {
             hash: B256,
@@ -226,7 +228,7 @@ impl FetchedBlock {
         let listed = block.get("transactions").unwrap_or(&Value::Null);
         let transactions = Vec::<Transaction>::deserialize(listed).map_err(|error| {
             let fault = error.into();
-            HistoryFault::OtherEngine { number, fault }
+            HistoryCopyFault::OtherEngine { number, fault }
         })?;
         Ok(Self {
             number,
@@ -235,16 +237,16 @@ impl FetchedBlock {
         })
     }
 
-    /// Checks the block and its receipts against their hashes. [`Copier::open`] has verified the
+    /// Checks the block and its receipts against their hashes. [`HistoryCopier::open`] has verified the
     /// hash of the newest block, so the consensus engine is a supported one. A header that does not
     /// match its hash was therefore altered, unless the chain began with another engine.
-    fn prove(self, receipts: Vec<Value>) -> Result<ProvenBlock, HistoryFault> {
+    fn prove(self, receipts: Vec<Value>) -> Result<ProvenBlock, HistoryCopyFault> {
         let number = self.number;
         ProvenBlock::new(self.block, receipts).map_err(|fault| match fault {
             ProofFault::Uncles | ProofFault::TransactionType(_) => {
-                HistoryFault::OtherEngine { number, fault }
+                HistoryCopyFault::OtherEngine { number, fault }
             }
-            _ => HistoryFault::Altered { number, fault },
+            _ => HistoryCopyFault::Altered { number, fault },
         })
     }
 }
@@ -299,7 +301,7 @@ fn receipts_by_hash(node: &OldNode, group: &[FetchedBlock]) -> anyhow::Result<Ve
         let number = fetched.number;
         let mut receipts = Vec::new();
         for (&hash, answer) in fetched.transaction_hashes.iter().zip(&mut answers) {
-            receipts.push(answer?.ok_or(HistoryFault::NoReceipt { number, hash })?);
+            receipts.push(answer?.ok_or(HistoryCopyFault::NoReceipt { number, hash })?);
         }
         all.push(receipts);
     }

@@ -3,7 +3,7 @@
 //! A setting counts as harmless only if its own name is listed here. Its section proves nothing:
 //! Besu keeps a cap on the gas of transactions among the settings of its consensus engine.
 
-use super::{fields::Field, report::Reason, translate::HEADER};
+use super::{fields::ForeignSetting, report::FieldDeviationReason, translate::HEADER};
 
 /// Forks of geth, GoQuorum, Besu and Subnet-EVM up to Osaka, without the ending of their field.
 const FORKS: &str = "arrowglacier berlin bpo1 bpo2 bpo3 bpo4 bpo5 byzantium cancun catalyst constantinople \
@@ -86,29 +86,29 @@ fn is_fork(key: &str) -> bool {
             .any(|fork| is_listed(FORKS, fork))
 }
 
-/// Returns why a setting has no counterpart; [`Reason::Unknown`] if that is not known.
-pub(super) fn reason_for(field: &Field) -> Reason {
-    let key = field.key.as_str();
+/// Returns why a setting has no counterpart; [`FieldDeviationReason::Unknown`] if that is not known.
+pub(super) fn reason_for(field: &ForeignSetting) -> FieldDeviationReason {
+    let key = field.normalized_path.as_str();
     let name = key.rsplit('.').next().unwrap_or(key);
     let has_part = |parts: &[&str]| parts.iter().any(|part| key.contains(part));
 
     if has_part(&PRIVACY) {
-        Reason::Privacy
+        FieldDeviationReason::Privacy
     } else if is_fork(key) {
-        Reason::Forks
+        FieldDeviationReason::Forks
     } else if has_part(&PRECOMPILES) {
-        Reason::Precompile
+        FieldDeviationReason::Precompile
     } else if is_listed(FEES, name) || field.is_in(".params.burncontract") {
-        Reason::FeeMarket
+        FieldDeviationReason::FeeMarket
     } else if NODE_SECTIONS.iter().any(|section| field.is_in(section))
         || (has_part(&ENGINE_SECTIONS) && is_listed(CONSENSUS, name))
     {
-        Reason::Consensus
+        FieldDeviationReason::Consensus
     } else if HEADER.contains(&key) {
-        Reason::Header
+        FieldDeviationReason::Header
     } else if key == ".config.evmstacksize" {
-        Reason::StackSize
+        FieldDeviationReason::StackSize
     } else {
-        Reason::Unknown
+        FieldDeviationReason::Unknown
     }
 }

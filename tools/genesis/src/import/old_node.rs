@@ -17,7 +17,7 @@ use std::{
 use alloy_primitives::{Address, B256, U64, U256};
 use anyhow::Context;
 use axolotl_client::{json_rpc::quantity, options::check_url, output};
-use axolotl_service::{bearer::BearerToken, http_client::Trust, outbound::Outbound};
+use axolotl_service::{bearer::BearerToken, http_client::TlsTrust, outbound::ProxySettings};
 use indicatif::ProgressBar;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
@@ -25,14 +25,14 @@ use serde_json::{Value, json};
 use tokio::runtime::{self, Runtime};
 
 pub(crate) use self::connection::ConnectionArgs;
+pub(super) use self::{pacing::AdaptivePageSize, transport::CallError};
 use self::{
     pacing::Backoff,
-    transport::{Limits, Outcome, Transport},
+    transport::{OldNodeRequestLimits, OldNodeTransport, Outcome},
 };
-pub(super) use self::{pacing::PageSize, transport::CallError};
 use super::{
-    begin,
-    heights::{Ancestry, OldBlock, oldest_readable},
+    begin_progress_step,
+    heights::{OldBlock, OldChainAncestry, oldest_readable},
 };
 
 /// How long a request is retried: enough for a node to restart, and for a rate limit per minute.
@@ -47,7 +47,7 @@ const GET_BLOCK: &str = "eth_getBlockByNumber";
 
 /// Why a block is not the end of the old chain.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum HeadFault {
+pub(super) enum OldHeadFault {
     #[error("the node has no block {0}; check --at-block, and use a synced node with all blocks")]
     Missing(u64),
     #[error("block {0} was replaced during the import; freeze the old chain, and import again")]
@@ -66,9 +66,9 @@ pub(super) enum HeadFault {
 }
 
 pub(crate) struct OldNode {
-    transport: Transport,
+    transport: OldNodeTransport,
     runtime: Runtime,
-    batch_size: Mutex<PageSize>,
+    batch_size: Mutex<AdaptivePageSize>,
     /// The progress bar, which is suspended while a retry is announced so that it stays intact.
     progress: ProgressBar,
     pub(crate) chain_id: u64,
@@ -80,27 +80,28 @@ impl OldNode {
         flag: &str,
         url: &str,
         token: Option<&BearerToken>,
-        outbound: &Outbound,
-        trust: Trust,
+        outbound: &ProxySettings,
+        trust: TlsTrust,
         progress: &ProgressBar,
     ) -> anyhow::Result<Self> {
         check_url(flag, url)?;
         let mut node = Self {
-            transport: Transport::new(url, token, outbound, trust)?,
+            transport: OldNodeTransport::new(url, token, outbound, trust)?,
             runtime: runtime::Builder::new_current_thread()
                 .enable_all()
                 .build()?,
-            batch_size: Mutex::new(PageSize::new(MAX_BATCH_CALLS)),
+            batch_size: Mutex::new(AdaptivePageSize::new(MAX_BATCH_CALLS)),
             progress: progress.clone(),
             chain_id: 0,
         };
 
         let mut retries = node.retries();
         let chain_id = loop {
-            let error = match node.call::<U64>("eth_chainId", &json!([]), Limits::FIRST) {
-                Ok(id) => break id.to(),
-                Err(error) => error,
-            };
+            let error =
+                match node.call::<U64>("eth_chainId", &json!([]), OldNodeRequestLimits::FIRST) {
+                    Ok(id) => break id.to(),
+                    Err(error) => error,
+                };
             let timeout = if error.is_rate_limit() {
                 RETRY_TIMEOUT
             } else {
@@ -114,8 +115,8 @@ impl OldNode {
         Ok(node)
     }
 
-    fn retries(&self) -> Retries<'_> {
-        Retries {
+    fn retries(&self) -> RequestRetries<'_> {
+        RequestRetries {
             node: self,
             backoff: Backoff::new(),
             first_failure_at: None,
@@ -126,7 +127,7 @@ impl OldNode {
         &self,
         method: &str,
         params: &Value,
-        limits: Limits,
+        limits: OldNodeRequestLimits,
     ) -> Result<T, CallError> {
         let call = self.transport.call(method, params, limits);
         self.transport
@@ -139,7 +140,7 @@ impl OldNode {
         method: &'static str,
         params: &Value,
     ) -> anyhow::Result<T> {
-        self.page(method, &mut PageSize::new(1), |_| params.clone())
+        self.page(method, &mut AdaptivePageSize::new(1), |_| params.clone())
     }
 
     /// Calls a method like [`Self::get`], but does not retry if the request may have been too large
@@ -151,7 +152,7 @@ impl OldNode {
     ) -> Result<T, CallError> {
         let mut retries = self.retries();
         loop {
-            match self.call(method, params, Limits::WHOLE) {
+            match self.call(method, params, OldNodeRequestLimits::WHOLE) {
                 Err(error) if !error.is_overload() => retries.wait(error, RETRY_TIMEOUT)?,
                 outcome => return outcome,
             }
@@ -163,15 +164,15 @@ impl OldNode {
     pub(super) fn page<T: DeserializeOwned>(
         &self,
         method: &'static str,
-        size: &mut PageSize,
+        size: &mut AdaptivePageSize,
         params: impl Fn(usize) -> Value,
     ) -> anyhow::Result<T> {
         let mut retries = self.retries();
         loop {
             let items = size.get();
             let limits = match items {
-                1 => Limits::WHOLE,
-                _ => Limits::DIVISIBLE,
+                1 => OldNodeRequestLimits::WHOLE,
+                _ => OldNodeRequestLimits::DIVISIBLE,
             };
 
             match self.call(method, &params(items), limits) {
@@ -272,7 +273,7 @@ impl OldNode {
             .zip(heights)
             .map(move |(block, height)| {
                 let block = block?.filter(|block| number(block) == height);
-                Ok(block.ok_or(HeadFault::Missing(height))?)
+                Ok(block.ok_or(OldHeadFault::Missing(height))?)
             })
     }
 
@@ -283,11 +284,11 @@ impl OldNode {
     }
 
     /// Reads the last blocks up to `at_block`, or up to the node's head.
-    pub(super) fn ancestry(&self, at_block: Option<u64>) -> anyhow::Result<Ancestry> {
+    pub(super) fn ancestry(&self, at_block: Option<u64>) -> anyhow::Result<OldChainAncestry> {
         let height = self.height()?;
         let head = at_block.unwrap_or(height);
         if head > height {
-            return Err(HeadFault::Missing(head).into());
+            return Err(OldHeadFault::Missing(head).into());
         }
 
         // An Axolotl node may not hold the oldest of these blocks. They can be skipped, because its
@@ -296,12 +297,12 @@ impl OldNode {
             .blocks(oldest_readable(head)..=head)
             .skip_while(|block| block.as_ref().is_err_and(is_not_held))
             .collect::<anyhow::Result<Vec<_>>>()?;
-        let oldest = blocks.first().ok_or(HeadFault::Missing(head))?.number();
-        Ok(Ancestry::of_blocks(&blocks, oldest, head)?)
+        let oldest = blocks.first().ok_or(OldHeadFault::Missing(head))?.number();
+        Ok(OldChainAncestry::of_blocks(&blocks, oldest, head)?)
     }
 
     /// Returns whether the block is part of the node's chain.
-    pub(crate) fn has(&self, number: u64, hash: B256) -> anyhow::Result<bool> {
+    pub(crate) fn has_block(&self, number: u64, hash: B256) -> anyhow::Result<bool> {
         let block: Option<OldBlock> = self.get(GET_BLOCK, &json!([U64::from(number), false]))?;
         Ok(block.is_some_and(|block| block.hash == hash))
     }
@@ -350,7 +351,7 @@ impl OldNode {
         // has lost its validators.
         match heights.map(|(highest, current)| highest.saturating_sub(current)) {
             Some(0) => Ok(()),
-            behind => Err(HeadFault::Behind { behind }.into()),
+            behind => Err(OldHeadFault::Behind { behind }.into()),
         }
     }
 
@@ -362,18 +363,18 @@ impl OldNode {
         progress: &ProgressBar,
     ) -> anyhow::Result<u64> {
         self.check_synced()?;
-        if !self.has(head, hash)? {
-            return Err(HeadFault::Reorganized(head).into());
+        if !self.has_block(head, hash)? {
+            return Err(OldHeadFault::Reorganized(head).into());
         }
 
         let last = self.height()?;
         let count = last.saturating_sub(head);
-        begin(progress, "checking later blocks", count);
+        begin_progress_step(progress, "checking later blocks", count);
         for block in self.blocks(head + 1..=last) {
             let block = block?;
             if !block.transactions.is_empty() {
                 let later = block.number();
-                return Err(HeadFault::NotFrozen { head, later }.into());
+                return Err(OldHeadFault::NotFrozen { head, later }.into());
             }
             progress.inc(1);
         }
@@ -382,13 +383,13 @@ impl OldNode {
 }
 
 /// The attempts at one request.
-struct Retries<'a> {
+struct RequestRetries<'a> {
     node: &'a OldNode,
     backoff: Backoff,
     first_failure_at: Option<Instant>,
 }
 
-impl Retries<'_> {
+impl RequestRetries<'_> {
     /// Waits before the next attempt. Returns the error instead if it is permanent, or if the
     /// attempts have been failing for `timeout`.
     fn wait(&mut self, error: CallError, timeout: Duration) -> Result<(), CallError> {

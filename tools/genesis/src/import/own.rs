@@ -6,7 +6,7 @@
 
 use alloy_primitives::{B256, U256, keccak256};
 use anyhow::ensure;
-use axolotl_client::output::Usage;
+use axolotl_client::output::UsageError;
 use axolotl_common::{ChainParams, Fork, Height, genesis::DEVELOPMENT_MODE_FIELD};
 use axolotl_ledger::{
     ChainSpec, MemoryState, StateDiff, fork_schedule,
@@ -17,11 +17,11 @@ use axolotl_ledger::{
 use serde_json::{Map, Value, json};
 
 use super::{
-    Options,
+    ImportOptions,
     allow_lists::AllowLists,
     fields::SettingFault,
-    report::{Reason, Report},
-    translate::{Client, HEADER, Translation, set_initial_base_fee},
+    report::{FieldDeviationReason, ImportReport},
+    translate::{HEADER, OldChainClient, TranslatedGenesis, set_initial_base_fee},
 };
 use crate::parameters;
 
@@ -39,26 +39,26 @@ const GOVERNANCE_FIELDS: [&str; 7] = [
 pub(super) const SCHEDULE_SLOTS: u8 = 12;
 
 /// Returns whether a genesis was written for Axolotl, and not for another client.
-pub(super) fn is_own(document: &Map<String, Value>) -> bool {
+pub(super) fn is_axolotl_genesis(document: &Map<String, Value>) -> bool {
     ["axolotl", "config"]
         .into_iter()
         .all(|name| document.get(name).is_some_and(Value::is_object))
 }
 
-/// Returns the settings of an Axolotl genesis (see [`is_own`]), without its accounts, its header
+/// Returns the settings of an Axolotl genesis (see [`is_axolotl_genesis`]), without its accounts, its header
 /// and the keys that governed the old chain.
 pub(super) fn translate(
     mut document: Map<String, Value>,
-    options: &Options,
-) -> Result<Translation, SettingFault> {
-    let mut report = Report::default();
-    report.client = Some(Client::Axolotl);
+    options: &ImportOptions,
+) -> Result<TranslatedGenesis, SettingFault> {
+    let mut report = ImportReport::default();
+    report.client = Some(OldChainClient::Axolotl);
 
     document.retain(|name, _| {
         let reason = match format!(".{}", name.to_ascii_lowercase()).as_str() {
-            ".alloc" => Reason::Dumped,
-            ".basefeepergas" | ".extradata" => Reason::Header,
-            key if HEADER.contains(&key) => Reason::Header,
+            ".alloc" => FieldDeviationReason::Dumped,
+            ".basefeepergas" | ".extradata" => FieldDeviationReason::Header,
+            key if HEADER.contains(&key) => FieldDeviationReason::Header,
             _ => return true,
         };
         report.unsupported(name, reason);
@@ -81,11 +81,11 @@ pub(super) fn translate(
 
         if axolotl.remove(DEVELOPMENT_MODE_FIELD).is_some() {
             let path = format!("axolotl.{DEVELOPMENT_MODE_FIELD}");
-            report.unsupported(&path, Reason::DevelopmentMode);
+            report.unsupported(&path, FieldDeviationReason::DevelopmentMode);
         }
         for name in GOVERNANCE_FIELDS {
             if axolotl.remove(name).is_some() {
-                report.unsupported(&format!("axolotl.{name}"), Reason::Governance);
+                report.unsupported(&format!("axolotl.{name}"), FieldDeviationReason::Governance);
             }
         }
     }
@@ -96,8 +96,8 @@ pub(super) fn translate(
         }
     }
 
-    let translation = Translation {
-        settings: Value::Object(document),
+    let translation = TranslatedGenesis {
+        template_settings: Value::Object(document),
         allow_lists: AllowLists::default(),
         report,
     };
@@ -106,18 +106,21 @@ pub(super) fn translate(
 
 /// What the system accounts of a dump hold.
 #[derive(Default)]
-pub(super) struct SystemAccounts {
-    schedules: StateDiff,
+pub(super) struct DumpedSystemAccounts {
+    schedule_storage: StateDiff,
     has_unknown_slots: bool,
     /// Whether the permissions contract is among the accounts.
-    pub(super) has_roles: bool,
+    pub(super) has_permissions_contract: bool,
 }
 
-impl SystemAccounts {
+impl DumpedSystemAccounts {
     /// Adds a slot of the account with the schedules.
     pub(super) fn add_schedule_slot(&mut self, slot: B256, value: U256) {
         if slot < B256::with_last_byte(SCHEDULE_SLOTS) {
-            let slots = self.schedules.storage.entry(account_key(&FORKS_ADDRESS));
+            let slots = self
+                .schedule_storage
+                .storage
+                .entry(account_key(&FORKS_ADDRESS));
             slots.or_default().insert(keccak256(slot), value);
         } else {
             self.has_unknown_slots = true;
@@ -129,20 +132,20 @@ impl SystemAccounts {
     pub(super) fn apply(
         &self,
         spec: &ChainSpec,
-        options: &Options,
+        options: &ImportOptions,
         settings: &mut Value,
-        report: &mut Report,
+        report: &mut ImportReport,
     ) -> anyhow::Result<()> {
         ensure!(
-            !self.has_roles || options.members.administrators.is_empty(),
-            Usage(
+            !self.has_permissions_contract || options.granted_roles.administrators.is_empty(),
+            UsageError(
                 "--administrator: the dump has roles, which are kept; change them on the new chain"
                     .to_owned()
             )
         );
 
-        let state = MemoryState::from_diff(&self.schedules);
-        let head = Height(options.at_block.unwrap_or(u64::MAX));
+        let state = MemoryState::from_diff(&self.schedule_storage);
+        let head = Height(options.last_old_block.unwrap_or(u64::MAX));
         let forks = fork_schedule(&state)?;
         let schedule = params_schedule(spec, &state)?;
         let fork = forks.at(head);
@@ -162,9 +165,9 @@ impl SystemAccounts {
             let Some(height) = height else { continue };
             let change = format!("{name} scheduled for block {}", height.0);
             if height <= head {
-                report.differs(&change, Reason::FromBlockZero);
+                report.differs(&change, FieldDeviationReason::FromBlockZero);
             } else {
-                report.unsupported(&change, Reason::NotReached);
+                report.unsupported(&change, FieldDeviationReason::NotReached);
             }
         }
 
@@ -186,12 +189,15 @@ impl SystemAccounts {
             changes.push(("config.osakaTime", json!(0)));
         }
         // A template may not have roles without enforcing them.
-        if self.has_roles || params.requires_account_roles {
+        if self.has_permissions_contract || params.requires_account_roles {
             changes.push(("axolotl.permissions", json!(true)));
         }
 
         for (field, value) in changes {
-            let is_set_by_flag = options.assignments.iter().any(|given| given.field == field);
+            let is_set_by_flag = options
+                .genesis_overrides
+                .iter()
+                .any(|given| given.field_path == field);
             if !is_set_by_flag {
                 report.supersede(field);
                 report.translated("the dump's state", None, field, value.clone(), None);

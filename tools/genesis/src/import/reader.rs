@@ -24,12 +24,14 @@ use axolotl_ledger::{
     genesis::{number_of, read_address, word_of_text},
 };
 use axolotl_service::user_file::value::hex_digits;
-use axolotl_storage::genesis_file::meter::{Meter, Metered, next_name, without_position};
+use axolotl_storage::genesis_file::meter::{
+    EntrySizeMeter, MeteredReader, next_name, without_position,
+};
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, Visitor};
 use serde_json::{Map, Value, de::IoRead, value::RawValue};
 
 use super::{
-    accounts::{Accounts, OldAccount, StateFault},
+    accounts::{AccountCollector, OldAccount, StateImportFault},
     format::FOREIGN_STATE,
 };
 
@@ -50,19 +52,19 @@ const ACCOUNT_FIELDS: [&str; 8] = [
 ///
 /// The accounts go to `accounts`. If a dump replaces them, only their code is inspected. If the
 /// file has two `alloc` fields, the one that the old client ignores gets the value `false`.
-pub(super) fn genesis(
+pub(super) fn read_genesis(
     file: impl Read,
-    accounts: &mut Accounts,
+    accounts: &mut AccountCollector,
     has_dump: bool,
 ) -> anyhow::Result<Map<String, Value>> {
-    let (mut pass, mut text) = ReadPass::open(file, accounts)?;
-    pass.keeps_accounts = !has_dump;
+    let (mut pass, mut text) = FileReadPass::open(file, accounts)?;
+    pass.should_keep_accounts = !has_dump;
     let parsed = ObjectVisitor(&mut pass, FileKind::Genesis).deserialize(&mut text);
     let mut fields = parsed
         .and_then(|fields| text.end().map(|()| fields))
         .map_err(|error| pass.explain(&error))?;
 
-    if let Some(wrapped) = pass.wrapped_accounts
+    if let Some(wrapped) = pass.nested_genesis_accounts
         && choose_alloc(&mut fields) == AllocLocation::Wrapped
     {
         *pass.accounts = wrapped;
@@ -102,8 +104,11 @@ fn choose_alloc(fields: &mut Map<String, Value>) -> AllocLocation {
 }
 
 /// Reads the accounts of a dump, and returns its state root if it has one.
-pub(super) fn dump(file: impl Read, accounts: &mut Accounts) -> anyhow::Result<Option<B256>> {
-    let (mut pass, mut text) = ReadPass::open(file, accounts)?;
+pub(super) fn read_dump(
+    file: impl Read,
+    accounts: &mut AccountCollector,
+) -> anyhow::Result<Option<B256>> {
+    let (mut pass, mut text) = FileReadPass::open(file, accounts)?;
     let mut page = pass.read_page(&mut text)?;
     let root = page.get("root").and_then(Value::as_str).map(word_of_text);
     let root = root
@@ -116,7 +121,7 @@ pub(super) fn dump(file: impl Read, accounts: &mut Accounts) -> anyhow::Result<O
     if page.contains_key("accounts") {
         while page.get("next").is_some_and(|next| !next.is_null()) {
             if root.is_none() || !pass.has_more(&mut text)? {
-                return Err(StateFault::Paged.into());
+                return Err(StateImportFault::Paged.into());
             }
             page = pass.read_page(&mut text)?;
         }
@@ -127,7 +132,7 @@ pub(super) fn dump(file: impl Read, accounts: &mut Accounts) -> anyhow::Result<O
     // Otherwise the first object must be a header line, followed by one line for each account.
     let is_header_line = root.is_some() && page.keys().all(|name| name == "root" || name == "head");
     if !is_header_line {
-        return Err(StateFault::NoDump.into());
+        return Err(StateImportFault::NoDump.into());
     }
     while pass.has_more(&mut text)? {
         let parsed = AccountVisitor(&mut pass, None).deserialize(&mut text);
@@ -136,48 +141,48 @@ pub(super) fn dump(file: impl Read, accounts: &mut Accounts) -> anyhow::Result<O
     Ok(root)
 }
 
-type JsonStream<R> = serde_json::Deserializer<IoRead<Metered<R>>>;
+type JsonStream<R> = serde_json::Deserializer<IoRead<MeteredReader<R>>>;
 
 /// The state of one pass over a file, which all the visitors share.
-struct ReadPass<'a> {
+struct FileReadPass<'a> {
     /// Limits the bytes of each entry, such as an account or a slot.
-    meter: Rc<Meter>,
-    accounts: &'a mut Accounts,
-    keeps_accounts: bool,
+    entry_size_meter: Rc<EntrySizeMeter>,
+    accounts: &'a mut AccountCollector,
+    should_keep_accounts: bool,
     /// The accounts in the object `genesis`, if there is one.
-    wrapped_accounts: Option<Accounts>,
+    nested_genesis_accounts: Option<AccountCollector>,
     /// Why a visitor stopped the parser, if the cause is the content and not the JSON syntax.
-    fault: Option<StateFault>,
+    content_fault: Option<StateImportFault>,
 }
 
-impl<'a> ReadPass<'a> {
+impl<'a> FileReadPass<'a> {
     fn open<R: Read>(
         mut file: R,
-        accounts: &'a mut Accounts,
+        accounts: &'a mut AccountCollector,
     ) -> anyhow::Result<(Self, JsonStream<impl Read + use<R>>)> {
         let mut first_bytes = Vec::new();
         file.by_ref().take(8).read_to_end(&mut first_bytes)?;
         if first_bytes.is_empty() {
-            return Err(StateFault::Empty.into());
+            return Err(StateImportFault::Empty.into());
         }
         if GZIP_PREFIXES
             .iter()
             .any(|gzip| first_bytes.starts_with(gzip))
         {
-            return Err(StateFault::Compressed.into());
+            return Err(StateImportFault::Compressed.into());
         }
         // GoQuorum prints the value of a flag before the JSON object. Skip that value.
         if first_bytes.starts_with(b"false {") {
             first_bytes.drain(..b"false".len());
         }
 
-        let (meter, metered) = Meter::on(Cursor::new(first_bytes).chain(file));
+        let (meter, metered) = EntrySizeMeter::wrap(Cursor::new(first_bytes).chain(file));
         let pass = Self {
-            meter,
+            entry_size_meter: meter,
             accounts,
-            keeps_accounts: true,
-            wrapped_accounts: None,
-            fault: None,
+            should_keep_accounts: true,
+            nested_genesis_accounts: None,
+            content_fault: None,
         };
         Ok((pass, serde_json::Deserializer::from_reader(metered)))
     }
@@ -197,7 +202,7 @@ impl<'a> ReadPass<'a> {
 
     /// Returns whether another top-level value follows, and starts a new entry of the meter for it.
     fn has_more(&mut self, text: &mut JsonStream<impl Read>) -> anyhow::Result<bool> {
-        self.meter.next_entry();
+        self.entry_size_meter.next_entry();
         match text.end() {
             Ok(()) => Ok(false),
             // `end` reports trailing input as a syntax error.
@@ -215,7 +220,7 @@ impl<'a> ReadPass<'a> {
         let digits = hex_digits(name).unwrap_or(name);
         let is_short = (1..ADDRESS_DIGITS).contains(&digits.len());
         let address = if name.starts_with(HASHED_ADDRESS) {
-            Err(StateFault::NoPreimage)
+            Err(StateImportFault::NoPreimage)
         } else if is_short {
             read_address(&format!("{digits:0>ADDRESS_DIGITS$}")).map_err(in_field(name))
         } else {
@@ -223,19 +228,19 @@ impl<'a> ReadPass<'a> {
         };
         let address = self.check::<_, A::Error>(address)?;
 
-        if is_short && self.keeps_accounts {
+        if is_short && self.should_keep_accounts {
             self.accounts.note_short_address(name);
         }
         map.next_value_seed(AccountVisitor(self, Some(address)))?;
-        self.meter.next_entry();
+        self.entry_size_meter.next_entry();
         Ok(())
     }
 
     /// Turns a fault into a serde error, which stops the parser, and keeps the fault for
     /// [`Self::explain`].
-    fn check<T, E: Error>(&mut self, result: Result<T, StateFault>) -> Result<T, E> {
+    fn check<T, E: Error>(&mut self, result: Result<T, StateImportFault>) -> Result<T, E> {
         result.map_err(|fault| {
-            self.fault = Some(fault);
+            self.content_fault = Some(fault);
             E::custom("refused")
         })
     }
@@ -243,9 +248,9 @@ impl<'a> ReadPass<'a> {
     /// Runs `add` on the accounts, if they are kept.
     fn add<E: Error>(
         &mut self,
-        add: impl FnOnce(&mut Accounts) -> Result<(), StateFault>,
+        add: impl FnOnce(&mut AccountCollector) -> Result<(), StateImportFault>,
     ) -> Result<(), E> {
-        if !self.keeps_accounts {
+        if !self.should_keep_accounts {
             return Ok(());
         }
         let added = add(self.accounts);
@@ -254,16 +259,16 @@ impl<'a> ReadPass<'a> {
 
     /// Turns an error of the parser into the fault behind it, with the line number.
     fn explain(&mut self, error: &serde_json::Error) -> anyhow::Error {
-        let fault = match self.fault.take() {
+        let fault = match self.content_fault.take() {
             Some(fault) => fault,
-            None if self.meter.is_exceeded() => StateFault::LongEntry,
-            None if error.is_eof() => StateFault::Truncated,
-            None => StateFault::NotJson {
+            None if self.entry_size_meter.is_exceeded() => StateImportFault::LongEntry,
+            None if error.is_eof() => StateImportFault::Truncated,
+            None => StateImportFault::NotJson {
                 detail: quoted(&without_position(error)),
             },
         };
         let line = if error.line() == 0 {
-            self.meter.line()
+            self.entry_size_meter.line()
         } else {
             error.line()
         };
@@ -307,7 +312,7 @@ enum FileKind {
 
 /// Visits the first object of a file, or an object that it wraps. The fields that are kept in
 /// memory share the size limit of one entry.
-struct ObjectVisitor<'a, 'b>(&'a mut ReadPass<'b>, FileKind);
+struct ObjectVisitor<'a, 'b>(&'a mut FileReadPass<'b>, FileKind);
 
 impl<'de> Visitor<'de> for ObjectVisitor<'_, '_> {
     type Value = Map<String, Value>;
@@ -321,7 +326,7 @@ impl<'de> Visitor<'de> for ObjectVisitor<'_, '_> {
             .iter()
             .any(|gzip| hex.as_bytes().starts_with(gzip));
         if is_gzip {
-            self.0.check(Err(StateFault::Compressed))
+            self.0.check(Err(StateImportFault::Compressed))
         } else {
             Err(E::custom("expected an object, not a string"))
         }
@@ -329,21 +334,22 @@ impl<'de> Visitor<'de> for ObjectVisitor<'_, '_> {
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
         let Self(pass, kind) = self;
-        let meter = Rc::clone(&pass.meter);
+        let meter = Rc::clone(&pass.entry_size_meter);
         let mut fields = Map::new();
         while let Some(name) = next_name(&mut map, &fields)? {
             let value = match (kind, name.to_ascii_lowercase().as_str(), name.as_str()) {
                 (FileKind::Genesis, "alloc", _) | (FileKind::Dump, _, "accounts") => {
-                    meter.apart(|| map.next_value_seed(AllocVisitor(pass)))?;
+                    meter.without_counting(|| map.next_value_seed(AllocVisitor(pass)))?;
                     Value::Bool(true)
                 }
                 (FileKind::Genesis, "genesis", _) => {
                     // Collect these accounts separately: which `alloc` counts is known only once
                     // the whole file is read.
-                    let empty = pass.accounts.another();
+                    let empty = pass.accounts.empty_sibling();
                     let top_level_accounts = mem::replace(pass.accounts, empty);
                     let wrapped = map.next_value_seed(ObjectVisitor(pass, kind))?;
-                    pass.wrapped_accounts = Some(mem::replace(pass.accounts, top_level_accounts));
+                    pass.nested_genesis_accounts =
+                        Some(mem::replace(pass.accounts, top_level_accounts));
                     Value::Object(wrapped)
                 }
                 (FileKind::Dump, _, "result") => {
@@ -356,14 +362,14 @@ impl<'de> Visitor<'de> for ObjectVisitor<'_, '_> {
                     continue;
                 }
                 (FileKind::Genesis, lower, _) if FOREIGN_STATE.contains(&lower) => {
-                    meter.apart(|| map.next_value::<IgnoredAny>())?;
+                    meter.without_counting(|| map.next_value::<IgnoredAny>())?;
                     Value::Bool(true)
                 }
                 (FileKind::Genesis, ..) | (FileKind::Dump, _, "root" | "next") => {
                     next_value(&mut map, &name)?
                 }
                 (FileKind::Dump, ..) => {
-                    meter.apart(|| map.next_value::<IgnoredAny>())?;
+                    meter.without_counting(|| map.next_value::<IgnoredAny>())?;
                     Value::Null
                 }
             };
@@ -386,7 +392,7 @@ fn next_value<'de, A: MapAccess<'de>>(map: &mut A, name: &str) -> Result<Value, 
 }
 
 /// Visits an object of accounts by address.
-struct AllocVisitor<'a, 'b>(&'a mut ReadPass<'b>);
+struct AllocVisitor<'a, 'b>(&'a mut FileReadPass<'b>);
 
 impl<'de> Visitor<'de> for AllocVisitor<'_, '_> {
     type Value = ();
@@ -400,7 +406,7 @@ impl<'de> Visitor<'de> for AllocVisitor<'_, '_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
-        self.0.meter.next_entry();
+        self.0.entry_size_meter.next_entry();
         while let Some(name) = map.next_key::<String>()? {
             self.0.read_listed_account(&name, &mut map)?;
         }
@@ -409,15 +415,15 @@ impl<'de> Visitor<'de> for AllocVisitor<'_, '_> {
 }
 
 /// Returns a function that attributes a fault to `field`.
-fn in_field(field: &str) -> impl Fn(FieldFault) -> StateFault {
-    move |why| StateFault::Field {
+fn in_field(field: &str) -> impl Fn(FieldFault) -> StateImportFault {
+    move |why| StateImportFault::Field {
         field: quoted(field),
         why: Box::new(why),
     }
 }
 
 /// Visits one account. The address is the key under which the account is listed, if any.
-struct AccountVisitor<'a, 'b>(&'a mut ReadPass<'b>, Option<Address>);
+struct AccountVisitor<'a, 'b>(&'a mut FileReadPass<'b>, Option<Address>);
 
 impl<'de> Visitor<'de> for AccountVisitor<'_, '_> {
     type Value = ();
@@ -432,8 +438,8 @@ impl<'de> Visitor<'de> for AccountVisitor<'_, '_> {
         while let Some(name) = map.next_key::<String>()? {
             let lower = name.to_ascii_lowercase();
             let value = if lower == "storage" {
-                let meter = Rc::clone(&pass.meter);
-                meter.apart(|| map.next_value_seed(StorageVisitor(pass)))?;
+                let meter = Rc::clone(&pass.entry_size_meter);
+                meter.without_counting(|| map.next_value_seed(StorageVisitor(pass)))?;
                 Value::Null
             } else if ACCOUNT_FIELDS.contains(&lower.as_str()) {
                 scalar(&map.next_value::<Box<RawValue>>()?)
@@ -454,11 +460,11 @@ impl<'de> Visitor<'de> for AccountVisitor<'_, '_> {
 
         // Inspect the code even if a dump replaces this account. A dump that was assembled from
         // traces may lack the permissioning contracts, because no transaction calls them.
-        if !pass.keeps_accounts
+        if !pass.should_keep_accounts
             && let Ok(account) = account_of(address, &fields)
         {
             pass.accounts
-                .contracts
+                .affected_contracts
                 .inspect(account.address, &account.code);
         }
 
@@ -467,7 +473,7 @@ impl<'de> Visitor<'de> for AccountVisitor<'_, '_> {
             let nonce = fields.get("nonce").and_then(Value::as_str);
             // Up to 9, a nonce is the same in decimal and in hexadecimal.
             if account.nonce > 9 && nonce.and_then(hex_digits).is_none() {
-                accounts.decimal_nonce = Some(account.address);
+                accounts.account_with_ambiguous_nonce = Some(account.address);
             }
             accounts.add(&account)
         })
@@ -486,10 +492,10 @@ fn scalar(raw: &RawValue) -> Value {
 fn account_of(
     listed_address: Option<Address>,
     fields: &Map<String, Value>,
-) -> Result<OldAccount, StateFault> {
+) -> Result<OldAccount, StateImportFault> {
     let text_field = |name: &str| fields.get(name).and_then(Value::as_str);
     if text_field("next").is_some() {
-        return Err(StateFault::Paged);
+        return Err(StateImportFault::Paged);
     }
 
     let hash = |name: &str| {
@@ -514,14 +520,14 @@ fn account_of(
     // address and for an unknown address. Only `key`, the address's hash, distinguishes the two.
     let address = listed_address.or(address_field).unwrap_or(Address::ZERO);
     if key.is_some_and(|key| key != keccak256(address)) {
-        return Err(StateFault::NoPreimage);
+        return Err(StateImportFault::NoPreimage);
     }
 
     let code = text_field("code").unwrap_or_default();
     let code = hex::decode(hex_digits(code).unwrap_or(code));
     let code = Bytes::from(code.map_err(|_| in_field("code")(FieldFault::NoBytes))?);
     if hash("codehash")?.is_some_and(|hash| hash != keccak256(&code)) {
-        return Err(StateFault::Code(address));
+        return Err(StateImportFault::Code(address));
     }
 
     Ok(OldAccount {
@@ -535,7 +541,7 @@ fn account_of(
 }
 
 /// Visits the storage of the account that is being read.
-struct StorageVisitor<'a, 'b>(&'a mut ReadPass<'b>);
+struct StorageVisitor<'a, 'b>(&'a mut FileReadPass<'b>);
 
 impl<'de> Visitor<'de> for StorageVisitor<'_, '_> {
     type Value = ();
@@ -549,14 +555,14 @@ impl<'de> Visitor<'de> for StorageVisitor<'_, '_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
-        self.0.meter.next_entry();
+        self.0.entry_size_meter.next_entry();
         while let Some((slot, value)) = map.next_entry::<String, String>()? {
             let read = |hex: &str| {
                 word_of_text(hex).map_err(|why| in_field(&format!("storage.{slot}"))(why))
             };
             self.0
                 .add::<A::Error>(|accounts| accounts.add_slot(read(&slot)?, read(&value)?))?;
-            self.0.meter.next_entry();
+            self.0.entry_size_meter.next_entry();
         }
         Ok(())
     }

@@ -38,20 +38,20 @@ use indicatif::ProgressBar;
 pub(super) use self::comparison::Comparison;
 use self::{
     block::FullBlock,
-    executor::{Executor, Position},
-    rules::Rules,
-    state::Store,
+    executor::{Position, ReplayExecutor},
+    rules::OldChainRules,
+    state::ReplayStore,
 };
 use super::{
-    Input,
-    accounts::{Accounts, Entry},
-    begin,
-    fields::Fields,
+    InputFile,
+    accounts::{AccountCollector, OldStateEntry},
+    begin_progress_step,
+    fields::UntranslatedSettings,
     heights::{OldHead, REORG_DEPTH},
     in_file,
-    old_node::{HeadFault, OldNode, is_unsupported},
+    old_node::{OldHeadFault, OldNode, is_unsupported},
     own, reader,
-    translate::Client,
+    translate::OldChainClient,
 };
 
 /// The time between commits of the state, and so the most work that a crash loses.
@@ -66,7 +66,7 @@ pub(super) enum ReplayFault {
     #[error("the old blocks cannot be executed without their genesis file")]
     NoGenesis,
     #[error("the import does not execute the blocks of {}", .0.name())]
-    Client(Client),
+    Client(OldChainClient),
     #[error("the node does not serve its blocks with their transactions")]
     Blocks,
     #[error(
@@ -94,38 +94,38 @@ impl ReplayFault {
 }
 
 /// What the replay reads of a genesis.
-pub(super) struct Genesis {
-    rules: Rules,
-    accounts: Accounts,
+pub(super) struct ReplayGenesis {
+    rules: OldChainRules,
+    accounts: AccountCollector,
     /// Identifies the accounts, regardless of their order and formatting in the file.
-    digest: B256,
+    accounts_digest: B256,
 }
 
-impl Genesis {
+impl ReplayGenesis {
     /// Reads the file that `open` returns. It is read twice, because computing the digest consumes
     /// the accounts.
     pub(super) fn read(
-        open: impl Fn() -> anyhow::Result<Option<Input<'static>>>,
+        open: impl Fn() -> anyhow::Result<Option<InputFile<'static>>>,
         scratch: &Path,
         progress: &ProgressBar,
     ) -> anyhow::Result<Self> {
         let read = || {
             let mut file = open()?.ok_or(ReplayFault::NoGenesis)?;
-            let mut accounts = Accounts::new(scratch);
-            let document = reader::genesis(file.text(progress), &mut accounts, false);
+            let mut accounts = AccountCollector::new(scratch);
+            let document = reader::read_genesis(file.text(progress), &mut accounts, false);
             let document = document.map_err(|error| in_file(error, Some(&file.name)))?;
             anyhow::Ok((document, accounts))
         };
 
         let (document, accounts) = read()?;
         ensure!(
-            !own::is_own(&document),
-            ReplayFault::Client(Client::Axolotl)
+            !own::is_axolotl_genesis(&document),
+            ReplayFault::Client(OldChainClient::Axolotl)
         );
-        let rules = Rules::of(&Fields::of(document)?)?;
+        let rules = OldChainRules::of(&UntranslatedSettings::of(document)?)?;
 
         let mut digest = B256::ZERO;
-        accounts.for_each(|entry: Entry| {
+        accounts.for_each(|entry: OldStateEntry| {
             digest ^= entry.hash();
             Ok(())
         })?;
@@ -133,27 +133,27 @@ impl Genesis {
         Ok(Self {
             rules,
             accounts: read()?.1,
-            digest,
+            accounts_digest: digest,
         })
     }
 }
 
 /// What a replay found besides the keys.
-pub(super) struct Findings {
+pub(super) struct ReplayFindings {
     pub(super) comparison: Option<Comparison>,
-    pub(super) first_transaction: Option<B256>,
+    pub(super) first_transaction_hash: Option<B256>,
 }
 
 /// A replay whose state is in a file, so that a later run continues it.
 pub(super) struct Replay<'a> {
     node: &'a OldNode,
-    store: Store,
-    executor: Executor,
+    store: ReplayStore,
+    executor: ReplayExecutor,
     progress: &'a ProgressBar,
-    committed_at: Instant,
+    last_committed_at: Instant,
     /// The file to remove on drop. `None` once the file has a committed block, and so is worth
     /// keeping.
-    disposable_file: Option<PathBuf>,
+    file_to_remove_on_drop: Option<PathBuf>,
 }
 
 impl<'a> Replay<'a> {
@@ -161,16 +161,16 @@ impl<'a> Replay<'a> {
     /// starts a new replay from the genesis.
     pub(super) fn open(
         node: &'a OldNode,
-        genesis: Genesis,
+        genesis: ReplayGenesis,
         path: &Path,
         head: u64,
         progress: &'a ProgressBar,
     ) -> anyhow::Result<Self> {
         // The file serves only to find keys and can be rebuilt, so a damaged file is replaced.
-        let saved = Store::open::<Position>(path)
+        let saved = ReplayStore::open::<Position>(path)
             .ok()
             .flatten()
-            .filter(|(_, position)| position.genesis == genesis.digest);
+            .filter(|(_, position)| position.genesis == genesis.accounts_digest);
         let (store, position, disposable_file) = match saved {
             Some((store, position)) if leads_to(node, &position, head, path)? => {
                 (store, position, None)
@@ -179,21 +179,25 @@ impl<'a> Replay<'a> {
                 // Close the old file before it is replaced.
                 drop(outdated);
 
-                let mut store = Store::create(path)?;
+                let mut store = ReplayStore::create(path)?;
                 let mut state = store.state()?;
                 genesis.accounts.for_each(|entry| Ok(state.add(entry)?))?;
                 drop(state);
-                (store, Position::new(genesis.digest), Some(path.to_owned()))
+                (
+                    store,
+                    Position::new(genesis.accounts_digest),
+                    Some(path.to_owned()),
+                )
             }
         };
 
         Ok(Self {
             node,
             store,
-            executor: Executor::new(genesis.rules, node.chain_id, position),
+            executor: ReplayExecutor::new(genesis.rules, node.chain_id, position),
             progress,
-            committed_at: Instant::now(),
-            disposable_file,
+            last_committed_at: Instant::now(),
+            file_to_remove_on_drop: disposable_file,
         })
     }
 
@@ -212,7 +216,7 @@ impl<'a> Replay<'a> {
         };
         let node = self.node;
         let heights = self.next_height()..=head.number;
-        begin(
+        begin_progress_step(
             self.progress,
             "executing blocks",
             (head.number + 1).saturating_sub(self.next_height()),
@@ -228,7 +232,8 @@ impl<'a> Replay<'a> {
                     .with_context(|| format!("cannot replay block {number}"))?;
 
                 let is_commit_due = number == settled_height
-                    || (number < settled_height && self.committed_at.elapsed() >= COMMIT_INTERVAL);
+                    || (number < settled_height
+                        && self.last_committed_at.elapsed() >= COMMIT_INTERVAL);
                 if is_commit_due {
                     self.commit()?;
                 }
@@ -247,8 +252,8 @@ impl<'a> Replay<'a> {
 
     fn commit(&mut self) -> anyhow::Result<()> {
         self.store.commit(self.executor.position())?;
-        self.committed_at = Instant::now();
-        self.disposable_file = None;
+        self.last_committed_at = Instant::now();
+        self.file_to_remove_on_drop = None;
         Ok(())
     }
 
@@ -256,21 +261,21 @@ impl<'a> Replay<'a> {
     pub(super) fn finish(
         mut self,
         visit: impl FnMut(Address, Option<B256>) -> Result<(), FileError>,
-    ) -> anyhow::Result<Findings> {
-        begin(self.progress, "sorting", 0);
+    ) -> anyhow::Result<ReplayFindings> {
+        begin_progress_step(self.progress, "sorting", 0);
         self.store.state()?.for_each_key(visit)?;
         let position = self.executor.position();
-        Ok(Findings {
+        Ok(ReplayFindings {
             comparison: Some(position.comparison.clone())
                 .filter(|comparison| !comparison.is_empty()),
-            first_transaction: position.first_transaction,
+            first_transaction_hash: position.first_transaction,
         })
     }
 }
 
 impl Drop for Replay<'_> {
     fn drop(&mut self) {
-        if let Some(path) = &self.disposable_file {
+        if let Some(path) = &self.file_to_remove_on_drop {
             // Ignore a failure: the next run replaces a file that is left behind.
             let _ = fs::remove_file(path);
         }
@@ -289,7 +294,8 @@ fn leads_to(node: &OldNode, saved: &Position, head: u64, path: &Path) -> anyhow:
         );
     }
 
-    Ok(saved.last_busy_height <= head && node.has(height, saved.hash().unwrap_or_default())?)
+    Ok(saved.last_busy_height <= head
+        && node.has_block(height, saved.hash().unwrap_or_default())?)
 }
 
 /// Sends the blocks at these heights in chunks, until the receiver is gone.
@@ -327,7 +333,7 @@ fn fetch(
     outcome.map_err(|error| {
         if is_unsupported(&error) {
             error.context(ReplayFault::Blocks)
-        } else if error.is::<HeadFault>() {
+        } else if error.is::<OldHeadFault>() {
             error.context("the import needs all blocks")
         } else {
             error

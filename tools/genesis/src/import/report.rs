@@ -4,12 +4,14 @@ use std::fmt;
 
 use alloy_primitives::{Address, B256};
 use axolotl_client::table;
-use axolotl_ledger::Role;
+use axolotl_ledger::AccountRole;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{heights::OldHead, history::CopySummary, replay::Comparison, translate::Client};
-use crate::permissions::Members;
+use super::{
+    heights::OldHead, history::HistoryCopySummary, replay::Comparison, translate::OldChainClient,
+};
+use crate::permissions::RoleMembers;
 
 /// The most entries that are listed with the same reason. In a dump, one reason may apply to every
 /// account.
@@ -18,7 +20,7 @@ pub(super) const MAX_PER_REASON: usize = 100;
 /// Why a field does not carry over as it is. A variant's name is the `code` in JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, thiserror::Error)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Reason {
+pub(super) enum FieldDeviationReason {
     #[error("applies from the new chain's first block")]
     FromBlockZero,
     #[error("the nearest value that Axolotl allows")]
@@ -195,7 +197,7 @@ pub(super) enum Reason {
 /// What became of one field. Only translated settings show their value, because the values of other
 /// fields may be secrets.
 #[derive(Debug, Serialize)]
-pub(super) struct Entry {
+pub(super) struct FieldOutcome {
     pub(super) field: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Option<Value>,
@@ -205,17 +207,17 @@ pub(super) struct Entry {
     #[serde(skip_serializing_if = "Option::is_none")]
     new_value: Option<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) code: Option<Reason>,
+    pub(super) code: Option<FieldDeviationReason>,
     #[serde(skip_serializing_if = "Option::is_none")]
     message: Option<String>,
 }
 
-impl Entry {
+impl FieldOutcome {
     fn is_unknown(&self) -> bool {
-        self.code == Some(Reason::Unknown)
+        self.code == Some(FieldDeviationReason::Unknown)
     }
 
-    fn new(field: &str, reason: Option<Reason>) -> Self {
+    fn new(field: &str, reason: Option<FieldDeviationReason>) -> Self {
         Self {
             field: field.to_owned(),
             value: None,
@@ -227,7 +229,7 @@ impl Entry {
     }
 }
 
-impl fmt::Display for Entry {
+impl fmt::Display for FieldOutcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.field)?;
         if let Some(value) = &self.value {
@@ -242,7 +244,7 @@ impl fmt::Display for Entry {
 
 /// The imported accounts.
 #[derive(Debug, Default, Serialize)]
-pub(super) struct StateSummary {
+pub(super) struct ImportedStateSummary {
     pub(super) accounts: u64,
     pub(super) contracts: u64,
     pub(super) slots: u64,
@@ -254,7 +256,7 @@ pub(super) struct StateSummary {
 
 /// Who has a role.
 #[derive(Debug, Serialize)]
-struct Roles {
+struct RoleHolderSummary {
     administrators: Vec<Address>,
     deployers: usize,
     senders: usize,
@@ -264,39 +266,39 @@ struct Roles {
 
 /// The result of an import.
 #[derive(Debug, Default, Serialize)]
-pub(super) struct Report {
+pub(super) struct ImportReport {
     /// `None` for a dump without a genesis.
-    pub(super) client: Option<Client>,
+    pub(super) client: Option<OldChainClient>,
     pub(super) chain_id: u64,
     /// The parent of the genesis block, if heights are kept.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) old_head: Option<OldHead>,
-    pub(super) state: StateSummary,
-    roles: Option<Roles>,
-    pub(super) mapped: Vec<Entry>,
-    pub(super) differs: Vec<Entry>,
-    pub(super) unsupported: Vec<Entry>,
+    pub(super) state: ImportedStateSummary,
+    roles: Option<RoleHolderSummary>,
+    pub(super) mapped: Vec<FieldOutcome>,
+    pub(super) differs: Vec<FieldOutcome>,
+    pub(super) unsupported: Vec<FieldOutcome>,
     /// Old transactions under the new rules, if the import replayed them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) replay: Option<Comparison>,
     /// The copy of the old blocks, if the import made one.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) history: Option<CopySummary>,
+    pub(super) history: Option<HistoryCopySummary>,
     /// The oldest transaction, if the import came across it.
     #[serde(skip)]
     pub(super) first_transaction: Option<B256>,
 }
 
 /// Adds an entry, unless it is a duplicate or its reason has [`MAX_PER_REASON`] entries already.
-fn add(entries: &mut Vec<Entry>, field: &str, reason: Reason) {
+fn add(entries: &mut Vec<FieldOutcome>, field: &str, reason: FieldDeviationReason) {
     let mut with_same_reason = entries.iter().filter(|entry| entry.code == Some(reason));
     let has_room = with_same_reason.clone().count() < MAX_PER_REASON;
     if has_room && with_same_reason.all(|entry| entry.field != field) {
-        entries.push(Entry::new(field, Some(reason)));
+        entries.push(FieldOutcome::new(field, Some(reason)));
     }
 }
 
-impl Report {
+impl ImportReport {
     /// Records that `field` became the template's field `to`. A `reason` says why its effect
     /// differs on the new chain.
     pub(super) fn translated(
@@ -305,13 +307,13 @@ impl Report {
         value: Option<Value>,
         to: &'static str,
         new_value: Value,
-        reason: Option<Reason>,
+        reason: Option<FieldDeviationReason>,
     ) {
-        let entry = Entry {
+        let entry = FieldOutcome {
             value,
             to: Some(to),
             new_value: Some(new_value),
-            ..Entry::new(field, reason)
+            ..FieldOutcome::new(field, reason)
         };
         match reason {
             None => self.mapped.push(entry),
@@ -320,40 +322,44 @@ impl Report {
     }
 
     /// Records a field whose effect differs on the new chain.
-    pub(super) fn differs(&mut self, field: &str, reason: Reason) {
+    pub(super) fn differs(&mut self, field: &str, reason: FieldDeviationReason) {
         add(&mut self.differs, field, reason);
     }
 
     /// Records a field that has no counterpart on the new chain.
-    pub(super) fn unsupported(&mut self, field: &str, reason: Reason) {
+    pub(super) fn unsupported(&mut self, field: &str, reason: FieldDeviationReason) {
         add(&mut self.unsupported, field, reason);
     }
 
     /// Withdraws the entries for the template's field `to`, because a flag or a later value sets
     /// that field. The old settings among them are listed as superseded.
     pub(super) fn supersede(&mut self, to: &str) {
-        let sets_field = |entry: &mut Entry| entry.to == Some(to);
+        let sets_field = |entry: &mut FieldOutcome| entry.to == Some(to);
         let mut withdrawn = Vec::from_iter(self.mapped.extract_if(.., sets_field));
         withdrawn.extend(self.differs.extract_if(.., sets_field));
 
         for entry in withdrawn.iter().filter(|entry| entry.value.is_some()) {
-            self.unsupported(&entry.field, Reason::Superseded);
+            self.unsupported(&entry.field, FieldDeviationReason::Superseded);
         }
     }
 
     /// Corrects the entries about fees for a new chain on which gas is free.
     pub(super) fn note_free_gas(&mut self) {
         for entry in self.differs.iter_mut().chain(&mut self.unsupported) {
-            if matches!(entry.code, Some(Reason::FeeMarket | Reason::FixedFee)) {
-                entry.code = Some(Reason::FreeGas);
-                entry.message = Some(Reason::FreeGas.to_string());
+            if matches!(
+                entry.code,
+                Some(FieldDeviationReason::FeeMarket | FieldDeviationReason::FixedFee)
+            ) {
+                entry.code = Some(FieldDeviationReason::FreeGas);
+                entry.message = Some(FieldDeviationReason::FreeGas.to_string());
             }
         }
 
         // Without base fees, a fee recipient is paid exactly as on the old chain.
-        let pays_base_fees = |entry: &mut Entry| entry.code == Some(Reason::BaseFees);
+        let pays_base_fees =
+            |entry: &mut FieldOutcome| entry.code == Some(FieldDeviationReason::BaseFees);
         let recipients = self.differs.extract_if(.., pays_base_fees);
-        self.mapped.extend(recipients.map(|entry| Entry {
+        self.mapped.extend(recipients.map(|entry| FieldOutcome {
             code: None,
             message: None,
             ..entry
@@ -377,7 +383,7 @@ impl Report {
     }
 
     /// Records the administrators, and how many accounts have each of the other roles.
-    pub(super) fn roles(&mut self, members: &Members) {
+    pub(super) fn roles(&mut self, members: &RoleMembers) {
         let roles = members.roles();
         let count = |role| {
             roles
@@ -385,19 +391,19 @@ impl Report {
                 .filter(|(account, granted)| !account.is_zero() && **granted == role)
                 .count()
         };
-        self.roles = Some(Roles {
+        self.roles = Some(RoleHolderSummary {
             administrators: members.administrators.iter().copied().collect(),
-            deployers: count(Role::Deployer),
-            senders: count(Role::Sender),
-            anyone_sends: members.senders.is_none(),
+            deployers: count(AccountRole::Deployer),
+            senders: count(AccountRole::Sender),
+            anyone_sends: members.sender_allow_list.is_none(),
         });
     }
 }
 
-impl Report {
+impl ImportReport {
     /// Writes the table at the top of the report: the old chain, its state, and the roles.
     fn write_summary(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let StateSummary {
+        let ImportedStateSummary {
             accounts,
             contracts,
             slots,
@@ -468,11 +474,11 @@ impl Report {
             ]);
         }
 
-        f.write_str(&table::facts(&facts))
+        f.write_str(&table::key_value_lines(&facts))
     }
 }
 
-impl fmt::Display for Report {
+impl fmt::Display for ImportReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.write_summary(f)?;
 

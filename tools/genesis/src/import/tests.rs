@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use alloy_primitives::{Address, B256, U256, hex, keccak256};
 use axolotl_common::genesis::GenesisDocument;
 use axolotl_ledger::{
-    Account, ChainSpec, MemoryState, Role, StateDiff,
+    Account, AccountRole, ChainSpec, MemoryState, StateDiff,
     forks::FORKS_ADDRESS,
     genesis::history_account,
     standard_contracts::{CREATE2_DEPLOYER, MULTICALL3},
@@ -14,7 +14,10 @@ use axolotl_ledger::{
 };
 use clap::Parser;
 
-use super::{accounts::StateFault, fields::SettingFault, format::ForeignFormat, report::Entry, *};
+use super::{
+    accounts::StateImportFault, fields::SettingFault, format::UnsupportedGenesisFormat,
+    report::FieldOutcome, *,
+};
 
 const A: Address = Address::repeat_byte(0xa1);
 const B: Address = Address::repeat_byte(0xb2);
@@ -30,7 +33,7 @@ pub(super) struct Line {
 #[derive(Debug)]
 struct Imported {
     template: Value,
-    report: Report,
+    report: ImportReport,
     genesis: GenesisDocument,
 }
 
@@ -51,7 +54,7 @@ impl Imported {
     }
 }
 
-fn reason(entries: &[Entry], field: &str) -> Option<Reason> {
+fn reason(entries: &[FieldOutcome], field: &str) -> Option<FieldDeviationReason> {
     entries.iter().find(|entry| entry.field == field)?.code
 }
 
@@ -60,8 +63,8 @@ fn import(genesis: &str, dump: Option<&[u8]>, flags: &[&str]) -> anyhow::Result<
     let args = Line::try_parse_from([&["import", "file", "--out", "out"], flags].concat())?.args;
     let (scratch, mut text) = (tempfile::tempdir()?, Vec::new());
     let (genesis, dump) = (
-        Some(Input::of_bytes(genesis.as_bytes())),
-        dump.map(Input::of_bytes),
+        Some(InputFile::of_bytes(genesis.as_bytes())),
+        dump.map(InputFile::of_bytes),
     );
     let report = convert(
         genesis,
@@ -74,13 +77,15 @@ fn import(genesis: &str, dump: Option<&[u8]>, flags: &[&str]) -> anyhow::Result<
     let file = TemplateFile::read(str::from_utf8(&text)?, now())?;
     let warnings = file.for_new_chain()?;
     assert!(
-        warnings.iter().all(|warning| warning.field == "gasLimit"),
+        warnings
+            .iter()
+            .all(|warning| warning.field_path == "gasLimit"),
         "{warnings:?}"
     );
     Ok(Imported {
         template: serde_json::from_slice(&text)?,
         report,
-        genesis: file.spec.genesis.clone(),
+        genesis: file.provisional_spec.genesis.clone(),
     })
 }
 
@@ -119,7 +124,7 @@ fn a_besu_genesis_is_translated() {
         let new = of(&genesis);
         assert_eq!(
             (new.report.client, new.report.chain_id),
-            (Some(Client::Besu), 1337)
+            (Some(OldChainClient::Besu), 1337)
         );
         assert_eq!(
             new.template["axolotl"],
@@ -134,27 +139,35 @@ fn a_besu_genesis_is_translated() {
             new.template["alloc"][format!("{C:#x}")],
             json!({ "balance": "0x0", "code": "0x6001" })
         );
-        let Report {
+        let ImportReport {
             differs,
             unsupported,
             ..
         } = &new.report;
         for (entries, field, expected) in [
-            (differs, "gasLimit", Reason::Unstorable),
-            (differs, "config.contractSizeLimit", Reason::Bounded),
-            (differs, "config.londonBlock", Reason::Forks),
+            (differs, "gasLimit", FieldDeviationReason::Unstorable),
+            (
+                differs,
+                "config.contractSizeLimit",
+                FieldDeviationReason::Bounded,
+            ),
+            (differs, "config.londonBlock", FieldDeviationReason::Forks),
             (
                 differs,
                 "config.transitions.qbft[block 70].blockperiodseconds",
-                Reason::FromBlockZero,
+                FieldDeviationReason::FromBlockZero,
             ),
             (
                 unsupported,
                 "config.qbft.blockperiodseconds",
-                Reason::Superseded,
+                FieldDeviationReason::Superseded,
             ),
-            (unsupported, "config.qbft.epochlength", Reason::Consensus),
-            (unsupported, "timestamp", Reason::Header),
+            (
+                unsupported,
+                "config.qbft.epochlength",
+                FieldDeviationReason::Consensus,
+            ),
+            (unsupported, "timestamp", FieldDeviationReason::Header),
         ] {
             assert_eq!(
                 reason(entries, &format!("{at}{field}")),
@@ -164,7 +177,7 @@ fn a_besu_genesis_is_translated() {
         }
         assert_eq!(
             reason(unsupported, "alloc.*.privateKey"),
-            Some(Reason::AccountField)
+            Some(FieldDeviationReason::AccountField)
         );
         assert!(!format!("{} {} {}", new.template, new.report, json!(new.report)).contains(&key));
     }
@@ -177,7 +190,7 @@ fn a_reward_needs_a_recipient() {
     assert!(lost.axolotl("blockReward").is_null());
     assert_eq!(
         reason(&lost.report.unsupported, "config.ibft2.blockreward"),
-        Some(Reason::NoRecipient)
+        Some(FieldDeviationReason::NoRecipient)
     );
     let paid = import(
         &genesis,
@@ -192,7 +205,7 @@ fn a_reward_needs_a_recipient() {
     assert_eq!(paid.template["gasLimit"], "9000000");
     assert_eq!(
         reason(&paid.report.unsupported, "gasLimit"),
-        Some(Reason::Superseded)
+        Some(FieldDeviationReason::Superseded)
     );
 }
 
@@ -230,7 +243,7 @@ fn a_goquorum_genesis_is_translated() {
         "qbft": { "blockPeriodSeconds": 1, "emptyBlockPeriodSeconds": 600, "blockReward": "7", "miningBeneficiary": B },
         "transitions": [{ "block": 5, "contractsizelimit": 48, "transactionSizeLimit": 128, "miner.gaslimit": 30_000_000 }],
     })));
-    assert_eq!(new.report.client, Some(Client::GoQuorum));
+    assert_eq!(new.report.client, Some(OldChainClient::GoQuorum));
     assert_eq!(
         new.template["axolotl"],
         json!({
@@ -241,7 +254,7 @@ fn a_goquorum_genesis_is_translated() {
     assert_eq!(new.template["gasLimit"], "30000000");
     assert_eq!(
         reason(&new.report.unsupported, "config.privacyEnhancementsBlock"),
-        Some(Reason::Privacy)
+        Some(FieldDeviationReason::Privacy)
     );
 
     let to_validators = json!({ "isQuorum": true, "qbft": { "blockReward": "7", "miningBeneficiary": B, "beneficiaryMode": "validator" } });
@@ -280,7 +293,7 @@ fn a_clique_genesis_is_translated() {
         with_config(json!({ "londonBlock": 0, "osakaTime": 5, "clique": { "period": 5 } }));
     london["baseFeePerGas"] = "0x7".into();
     let new = of(&london);
-    assert_eq!(new.report.client, Some(Client::Geth));
+    assert_eq!(new.report.client, Some(OldChainClient::Geth));
     assert_eq!(
         (new.axolotl("baseFeeFloor"), &new.template["baseFeePerGas"]),
         (&json!(7), &json!("7"))
@@ -305,16 +318,16 @@ fn a_polygon_edge_genesis_is_translated() {
         }));
         assert_eq!(
             (new.report.client, new.report.chain_id),
-            (Some(Client::PolygonEdge), 100)
+            (Some(OldChainClient::PolygonEdge), 100)
         );
         assert_eq!(new.template["gasLimit"], "5242880");
         assert_eq!(*new.axolotl("timing.minBlockIntervalMs"), 3_000);
         assert_eq!(*new.axolotl("baseFeeFloor"), 1_000_000_000);
         let expected = [
-            Role::Administrator,
-            Role::Deployer,
-            Role::Nobody,
-            Role::Sender,
+            AccountRole::Administrator,
+            AccountRole::Deployer,
+            AccountRole::Nobody,
+            AccountRole::Sender,
         ];
         assert_eq!(
             [A, B, C, Address::ZERO].map(|account| new.role(account)),
@@ -335,16 +348,16 @@ fn subnet_evm_genesis() -> Value {
 #[test]
 fn subnet_evm_grants_no_right_that_the_lists_denied() {
     let new = of(&subnet_evm_genesis());
-    assert_eq!(new.report.client, Some(Client::SubnetEvm));
+    assert_eq!(new.report.client, Some(OldChainClient::SubnetEvm));
     assert_eq!(new.template["gasLimit"], "12000000");
     assert_eq!(*new.axolotl("baseFeeFloor"), 25_000_000_000_u64);
     assert_eq!(*new.axolotl("feeRecipient"), json!(D));
     let expected = [
-        Role::Administrator,
-        Role::Sender,
-        Role::Deployer,
-        Role::Nobody,
-        Role::Nobody,
+        AccountRole::Administrator,
+        AccountRole::Sender,
+        AccountRole::Deployer,
+        AccountRole::Nobody,
+        AccountRole::Nobody,
     ];
     assert_eq!(
         [A, B, C, D, Address::ZERO].map(|account| new.role(account)),
@@ -374,10 +387,10 @@ fn allow_lists_in_a_dump_replace_those_of_the_genesis() {
     )
     .unwrap();
     let expected = [
-        Role::Nobody,
-        Role::Administrator,
-        Role::Nobody,
-        Role::Sender,
+        AccountRole::Nobody,
+        AccountRole::Administrator,
+        AccountRole::Nobody,
+        AccountRole::Sender,
     ];
     assert_eq!(
         [A, B, C, D].map(|account| new.role(account)),
@@ -386,13 +399,13 @@ fn allow_lists_in_a_dump_replace_those_of_the_genesis() {
 }
 
 #[test]
-fn a_list_is_off_only_if_a_checked_state_lacks_it() {
+fn subnet_evm_allow_lists_are_dropped_only_if_a_verified_state_dump_lacks_them() {
     let (genesis, old) = (subnet_evm_genesis().to_string(), old());
     let checked = import(&genesis, Some(old.lines().as_bytes()), &[]).unwrap();
     assert!(checked.axolotl("permissions").is_null());
     assert_eq!(
         reason(&checked.report.differs, "allow lists"),
-        Some(Reason::ListOff)
+        Some(FieldDeviationReason::ListOff)
     );
     let unchecked = import(&genesis, Some(br#"{"accounts":{}}"#), &[]).unwrap();
     assert_eq!(*unchecked.axolotl("permissions"), true);
@@ -433,7 +446,11 @@ fn a_restriction_is_never_dropped_silently() {
     }
     let leaderless =
         with_config(json!({ "txAllowListConfig": { "enabledAddresses": [B] } })).to_string();
-    assert!(import(&leaderless, None, &[]).unwrap_err().is::<Usage>());
+    assert!(
+        import(&leaderless, None, &[])
+            .unwrap_err()
+            .is::<UsageError>()
+    );
     let led = import(&leaderless, None, &["--administrator", &A.to_string()]).unwrap();
     assert_eq!(
         [A, B, Address::ZERO].map(|account| led.role(account)),
@@ -670,48 +687,48 @@ fn an_incomplete_dump_is_refused() {
     };
     let (lines, object) = (old().lines(), old().object());
     let (without_last, last) = lines.trim_end().rsplit_once('\n').unwrap();
-    refused!(without_last, StateFault::Root { accounts: 39, .. });
-    refused!(&lines[..lines.len() - 9], StateFault::Truncated);
-    refused!(lines.split_once('\n').unwrap().1, StateFault::NoDump);
-    refused!(format!("{lines}{last}"), StateFault::AccountTwice(_));
+    refused!(without_last, StateImportFault::Root { accounts: 39, .. });
+    refused!(&lines[..lines.len() - 9], StateImportFault::Truncated);
+    refused!(lines.split_once('\n').unwrap().1, StateImportFault::NoDump);
+    refused!(format!("{lines}{last}"), StateImportFault::AccountTwice(_));
     refused!(
         changed(&|account| account.remove("address")),
-        StateFault::NoPreimage
+        StateImportFault::NoPreimage
     );
     refused!(
         changed(&|account| account.remove("code")),
-        StateFault::Code(_)
+        StateImportFault::Code(_)
     );
     refused!(
         changed(&|account| account.remove("storage")),
-        StateFault::Storage(_)
+        StateImportFault::Storage(_)
     );
     refused!(
         changed(&|account| account["storage"]
             .as_object_mut()?
             .remove(&B256::ZERO.to_string())),
-        StateFault::Storage(_)
+        StateImportFault::Storage(_)
     );
     refused!(
         changed(&|account| account.insert("balance".to_owned(), json!("1"))),
-        StateFault::Root { .. }
+        StateImportFault::Root { .. }
     );
     refused!(
         changed(&|account| account.insert("code".to_owned(), json!("0".repeat(3 << 20)))),
-        StateFault::LongEntry
+        StateImportFault::LongEntry
     );
 
     let (mut paged, mut unnamed, mut twice) = (object.clone(), object.clone(), object.clone());
     paged["next"] = "q83v".into();
-    refused!(paged.to_string(), StateFault::Paged);
+    refused!(paged.to_string(), StateImportFault::Paged);
     unnamed["accounts"][format!("pre({})", B256::ZERO)] = json!({ "balance": "1" });
-    refused!(unnamed.to_string(), StateFault::NoPreimage);
+    refused!(unnamed.to_string(), StateImportFault::NoPreimage);
     twice["accounts"][Address::with_last_byte(1).to_string()]["storage"]["0x0"] = "01".into();
-    refused!(twice.to_string(), StateFault::SlotTwice(..));
-    refused!(&object.to_string()[..900], StateFault::Truncated);
-    refused!(b"\x1f\x8b\x08\x00", StateFault::Compressed);
-    refused!(r#"{"result":"0x1f8b0800"}"#, StateFault::Compressed);
-    refused!(with_config(json!({})).to_string(), StateFault::NoDump);
+    refused!(twice.to_string(), StateImportFault::SlotTwice(..));
+    refused!(&object.to_string()[..900], StateImportFault::Truncated);
+    refused!(b"\x1f\x8b\x08\x00", StateImportFault::Compressed);
+    refused!(r#"{"result":"0x1f8b0800"}"#, StateImportFault::Compressed);
+    refused!(with_config(json!({})).to_string(), StateImportFault::NoDump);
 }
 
 #[test]
@@ -738,7 +755,7 @@ fn accounts_that_a_new_chain_cannot_keep_are_adjusted() {
     );
     assert_eq!(
         reason(&new.report.differs, &format!("alloc.{A}")),
-        Some(Reason::StorageAlone)
+        Some(FieldDeviationReason::StorageAlone)
     );
     assert_eq!(account(history.address).get("storage"), None);
     assert_eq!(account(B)["balance"], json!(U256::ONE << 224_usize));
@@ -772,7 +789,7 @@ fn a_refused_import_leaves_no_file_and_replaces_none() {
     assert!(run(&args).is_err());
     let spec = crate::read_template(path("chain.json").as_ref())
         .unwrap()
-        .spec;
+        .provisional_spec;
     assert_eq!((spec.chain_id(), spec.osaka_time), (5, None));
 }
 
@@ -793,19 +810,19 @@ fn other_formats_are_refused_by_name() {
     for (genesis, expected) in [
         (
             json!({ "engine": { "authorityRound": {} }, "params": { "networkID": "0x5" } }),
-            Some(ForeignFormat::Chainspec),
+            Some(UnsupportedGenesisFormat::Chainspec),
         ),
         (
             json!({ "params": { "chainID": "0x5" }, "accounts": state }),
-            Some(ForeignFormat::Chainspec),
+            Some(UnsupportedGenesisFormat::Chainspec),
         ),
         (
             json!({ "chain_id": "pond-1", "app_state": state }),
-            Some(ForeignFormat::CometBft),
+            Some(UnsupportedGenesisFormat::CometBft),
         ),
         (
             json!({ "id": "pond", "genesis": { "raw": state } }),
-            Some(ForeignFormat::Substrate),
+            Some(UnsupportedGenesisFormat::Substrate),
         ),
         (
             json!({ "name": "shop", "config": { "chainId": 5, "port": 80 } }),
@@ -830,11 +847,11 @@ fn other_formats_are_refused_by_name() {
     }
     let mut stray = with_config(json!({}));
     stray["params"] = json!({ "note": 1 });
-    assert_eq!(of(&stray).report.client, Some(Client::Geth));
+    assert_eq!(of(&stray).report.client, Some(OldChainClient::Geth));
 }
 
 #[test]
-fn transitions_after_a_fork_by_time_follow_the_clock() {
+fn transitions_after_a_timestamp_activated_fork_are_read_as_timestamps_not_heights() {
     const PAST: u64 = 1_750_000_000;
     let future = now() + 86_400;
     for engine in ["qbft", "ibft2", "clique"] {
@@ -878,10 +895,10 @@ fn transitions_after_a_fork_by_time_follow_the_clock() {
 fn own_chain(flags: &[&str]) -> (GenesisDocument, Value) {
     let first = with_config(json!({ "londonBlock": 0, "clique": { "period": 3 } }));
     let genesis = import(&first.to_string(), None, flags).unwrap().genesis;
-    let members = Members {
+    let members = RoleMembers {
         administrators: [A].into(),
-        senders: Some([B].into()),
-        deployers: None,
+        sender_allow_list: Some([B].into()),
+        deployer_allow_list: None,
     };
     let history = history_account();
     let dump = json!({ "accounts": {
@@ -902,17 +919,17 @@ fn an_axolotl_chain_continues_with_its_state_root() {
     assert_eq!(spec.genesis_block.header.state_root, new.report.state.root);
     // Both have the same stand-ins for validators and authority.
     assert_eq!(new.genesis.axolotl(), old.axolotl());
-    assert_eq!((spec.chain_id(), spec.gas_limit), (4242, 1 << 24));
+    assert_eq!((spec.chain_id(), spec.initial_gas_limit), (4242, 1 << 24));
     for field in ["axolotl.validators", "axolotl.authorityKey"] {
         assert_eq!(
             reason(&new.report.unsupported, field),
-            Some(Reason::Governance)
+            Some(FieldDeviationReason::Governance)
         );
     }
     assert!(
         import(&genesis, Some(dump.as_bytes()), &flags)
             .unwrap_err()
-            .is::<Usage>()
+            .is::<UsageError>()
     );
     assert!(
         import(&genesis, Some(br#"{"accounts":{}}"#), &[]).is_err(),
@@ -933,12 +950,12 @@ fn a_development_chain_continues_as_an_ordinary_one() {
     assert!(!new.genesis.is_development());
     assert_eq!(
         reason(&new.report.unsupported, "axolotl.developmentMode"),
-        Some(Reason::DevelopmentMode)
+        Some(FieldDeviationReason::DevelopmentMode)
     );
 }
 
 #[test]
-fn schedules_of_an_axolotl_chain_become_settings() {
+fn scheduled_parameter_and_fork_changes_of_an_axolotl_chain_become_genesis_settings() {
     let (old, mut dump) = own_chain(&[]);
     let limits = |gas: u64| U256::from_limbs([gas, 2 << 20, 128 << 10, 24_576]);
     let free_with_roles = U256::from_limbs([0, 3_000, 3_000, 1]);
@@ -957,11 +974,17 @@ fn schedules_of_an_axolotl_chain_become_settings() {
         let new = import(&genesis, Some(dump.as_bytes()), &[flag]).unwrap();
         assert_eq!(
             reason(&new.report.differs, &format!("alloc.{FORKS_ADDRESS}")),
-            Some(Reason::Schedules)
+            Some(FieldDeviationReason::Schedules)
         );
         let (spec, _) = ChainSpec::from_document(new.genesis).unwrap();
-        assert_eq!((spec.gas_limit, spec.osaka_time), (gas_limit, osaka_time));
-        assert_eq!((spec.base_fee_floor, spec.has_permissions), (0, true));
+        assert_eq!(
+            (spec.initial_gas_limit, spec.osaka_time),
+            (gas_limit, osaka_time)
+        );
+        assert_eq!(
+            (spec.initial_base_fee_floor, spec.has_permissions),
+            (0, true)
+        );
     }
 }
 
@@ -971,7 +994,7 @@ fn besu_with(alloc: &Value) -> String {
     genesis.to_string()
 }
 
-fn differs_by(new: &Imported, reason: Reason) -> bool {
+fn differs_by(new: &Imported, reason: FieldDeviationReason) -> bool {
     new.report
         .differs
         .iter()
@@ -979,7 +1002,7 @@ fn differs_by(new: &Imported, reason: Reason) -> bool {
 }
 
 #[test]
-fn account_permissioning_needs_roles_or_consent() {
+fn importing_account_permissioning_requires_role_flags_or_the_ignore_permissioning_flag() {
     /// Code with GoQuorum's `getNetworkBootStatus`, and no function that the new chain could call.
     const NOT_CALLABLE: &str = "0x80634cbfa82e14";
     let (admin, elsewhere) = (A.to_string(), C.to_string());
@@ -1013,23 +1036,41 @@ fn account_permissioning_needs_roles_or_consent() {
                 );
             }
             let closed = attempt(&roles).unwrap();
-            assert!(differs_by(&closed, Reason::PermissioningReplaced));
+            assert!(differs_by(
+                &closed,
+                FieldDeviationReason::PermissioningReplaced
+            ));
             assert_eq!([closed.role(A), closed.role(Address::ZERO)], [3, 0]);
             let open = attempt(&["--ignore-permissioning"]).unwrap();
-            assert!(differs_by(&open, Reason::PermissioningIgnored));
+            assert!(differs_by(
+                &open,
+                FieldDeviationReason::PermissioningIgnored
+            ));
         }
     }
 }
 
 #[test]
-fn node_rules_vote_checkpoints_and_short_addresses_are_named() {
+fn the_import_reports_node_permissioning_vote_checkpoint_contracts_and_short_addresses() {
     for (address, code, expected) in [
-        ("0x9999", "0x00", Reason::NodePermissioning),
-        ("0x1234", "0x80633620b1df14", Reason::NodePermissioning),
-        ("0x1234", "0x806345a59e5b14", Reason::NodePermissioning),
-        ("0x1234", "0x80633a46b1a814", Reason::VoteCheckpoints),
+        ("0x9999", "0x00", FieldDeviationReason::NodePermissioning),
+        (
+            "0x1234",
+            "0x80633620b1df14",
+            FieldDeviationReason::NodePermissioning,
+        ),
+        (
+            "0x1234",
+            "0x806345a59e5b14",
+            FieldDeviationReason::NodePermissioning,
+        ),
+        (
+            "0x1234",
+            "0x80633a46b1a814",
+            FieldDeviationReason::VoteCheckpoints,
+        ),
         // Without code it restricts nobody.
-        ("0x8888", "0x", Reason::ShortAddress),
+        ("0x8888", "0x", FieldDeviationReason::ShortAddress),
     ] {
         let genesis = besu_with(&json!({ address: { "balance": "1", "code": code } }));
         let new = import(&genesis, None, &[]).unwrap();
@@ -1041,7 +1082,7 @@ fn node_rules_vote_checkpoints_and_short_addresses_are_named() {
     let error = import(&twice, None, &[]).unwrap_err();
     assert!(matches!(
         error.downcast_ref(),
-        Some(StateFault::AccountTwice(_))
+        Some(StateImportFault::AccountTwice(_))
     ));
 }
 
@@ -1076,7 +1117,7 @@ fn only_the_alloc_that_the_old_client_reads_counts() {
         );
         assert_eq!(
             reason(&new.report.unsupported, ignored),
-            Some(Reason::SecondAlloc),
+            Some(FieldDeviationReason::SecondAlloc),
             "{fields}"
         );
     }

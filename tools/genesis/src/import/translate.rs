@@ -22,14 +22,14 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{
-    Options,
+    ImportOptions,
     allow_lists::AllowLists,
-    fields::{Field, Fields, SettingFault},
+    fields::{ForeignSetting, SettingFault, UntranslatedSettings},
     format, known_fields,
-    report::{Reason, Report},
+    report::{FieldDeviationReason, ImportReport},
     transitions,
 };
-use crate::{now, parameters, permissions::Members};
+use crate::{now, parameters, permissions::RoleMembers};
 
 const FLOOR_FIELD: &str = "axolotl.baseFeeFloor";
 const RECIPIENT_FIELD: &str = "axolotl.feeRecipient";
@@ -64,7 +64,7 @@ pub(super) const HEADER: [&str; 12] = [
 /// The client that a genesis was written for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Client {
+pub(super) enum OldChainClient {
     Axolotl,
     Besu,
     GoQuorum,
@@ -73,9 +73,9 @@ pub(super) enum Client {
     SubnetEvm,
 }
 
-impl Client {
+impl OldChainClient {
     /// Recognises the client by settings that are specific to it. The default is geth.
-    pub(super) fn of(fields: &Fields) -> Self {
+    pub(super) fn of(fields: &UntranslatedSettings) -> Self {
         let has = |names: &[&str]| {
             names
                 .iter()
@@ -122,18 +122,18 @@ impl Client {
 }
 
 /// A genesis in the terms of Axolotl.
-pub(super) struct Translation {
+pub(super) struct TranslatedGenesis {
     /// The template without accounts and permissions.
-    pub(super) settings: Value,
+    pub(super) template_settings: Value,
     pub(super) allow_lists: AllowLists,
-    pub(super) report: Report,
+    pub(super) report: ImportReport,
 }
 
-impl Translation {
+impl TranslatedGenesis {
     /// Translates a genesis, if there is one, and applies the flags.
     pub(super) fn of(
-        fields: Option<Fields>,
-        options: &Options,
+        fields: Option<UntranslatedSettings>,
+        options: &ImportOptions,
         has_dump: bool,
     ) -> Result<Self, SettingFault> {
         let mut config = chain_config(0);
@@ -142,15 +142,15 @@ impl Translation {
             .as_object_mut()
             .expect("`config` is an object")
             .remove("osakaTime");
-        let mut translator = Translator {
-            report: Report::default(),
-            settings: json!({ "config": config, "axolotl": {} }),
-            fields: Fields::default(),
+        let mut translator = GenesisTranslator {
+            report: ImportReport::default(),
+            template_settings: json!({ "config": config, "axolotl": {} }),
+            untranslated_settings: UntranslatedSettings::default(),
         };
 
         let allow_lists = match fields {
             Some(fields) => {
-                translator.fields = fields;
+                translator.untranslated_settings = fields;
                 translator.translate(options, has_dump)?
             }
             None => {
@@ -158,20 +158,22 @@ impl Translation {
                     "genesis",
                     "gasLimit",
                     DEFAULT_GAS_LIMIT.to_string().into(),
-                    Reason::Default,
+                    FieldDeviationReason::Default,
                 );
                 translator.assume(
                     "genesis",
                     FLOOR_FIELD,
                     DEFAULT_BASE_FEE_FLOOR.into(),
-                    Reason::Default,
+                    FieldDeviationReason::Default,
                 );
-                translator.report.differs("no genesis", Reason::Forks);
+                translator
+                    .report
+                    .differs("no genesis", FieldDeviationReason::Forks);
                 AllowLists::default()
             }
         };
 
-        if let Some(gas) = options.ancestry.as_ref().and_then(|old| old.gas_limit) {
+        if let Some(gas) = options.ancestry.as_ref().and_then(|old| old.head_gas_limit) {
             translator.use_gas_limit_of_old_head(gas);
         }
 
@@ -182,11 +184,11 @@ impl Translation {
             None,
             "axolotl.unprotectedTransactions",
             false.into(),
-            Some(Reason::UnprotectedTransactions),
+            Some(FieldDeviationReason::UnprotectedTransactions),
         );
 
         let translation = Self {
-            settings: translator.settings,
+            template_settings: translator.template_settings,
             allow_lists,
             report: translator.report,
         };
@@ -194,8 +196,8 @@ impl Translation {
     }
 
     /// Applies the flags, which override the genesis.
-    pub(super) fn with_flags(mut self, options: &Options) -> Result<Self, SettingFault> {
-        let settings = &mut self.settings;
+    pub(super) fn with_flags(mut self, options: &ImportOptions) -> Result<Self, SettingFault> {
+        let settings = &mut self.template_settings;
         let report = &mut self.report;
 
         // The chain ID of the old node must match the genesis, if the genesis has one.
@@ -211,10 +213,16 @@ impl Translation {
         if let Some(ancestry) = &options.ancestry {
             ancestry.apply(settings, report);
         }
-        for given in &options.assignments {
-            report.supersede(given.field);
-            report.translated(given.flag, None, given.field, given.value.clone(), None);
-            parameters::set(settings, given.field, given.value.clone());
+        for given in &options.genesis_overrides {
+            report.supersede(given.field_path);
+            report.translated(
+                given.flag,
+                None,
+                given.field_path,
+                given.value.clone(),
+                None,
+            );
+            parameters::set(settings, given.field_path, given.value.clone());
         }
         set_initial_base_fee(settings);
 
@@ -235,35 +243,49 @@ pub(super) fn set_initial_base_fee(settings: &mut Value) {
 
 /// Builds the settings of a template. Each step takes the fields that it handles out of `fields`,
 /// so that the remaining ones can be reported at the end.
-struct Translator {
-    fields: Fields,
-    settings: Value,
-    report: Report,
+struct GenesisTranslator {
+    untranslated_settings: UntranslatedSettings,
+    template_settings: Value,
+    report: ImportReport,
 }
 
-impl Translator {
-    fn translate(&mut self, options: &Options, has_dump: bool) -> Result<AllowLists, SettingFault> {
-        format::check(&self.fields, has_dump)?;
-        let client = Client::of(&self.fields);
+impl GenesisTranslator {
+    fn translate(
+        &mut self,
+        options: &ImportOptions,
+        has_dump: bool,
+    ) -> Result<AllowLists, SettingFault> {
+        format::check(&self.untranslated_settings, has_dump)?;
+        let client = OldChainClient::of(&self.untranslated_settings);
         self.report.client = Some(client);
 
         // The reader sets an `alloc` to `false` if the old client ignores it.
-        for alloc in self.fields.take_below(".alloc") {
+        for alloc in self.untranslated_settings.take_subtree(".alloc") {
             if alloc.value == false {
-                self.report.unsupported(&alloc.path, Reason::SecondAlloc);
+                self.report
+                    .unsupported(&alloc.path_as_written, FieldDeviationReason::SecondAlloc);
             } else if has_dump {
-                self.report.unsupported(&alloc.path, Reason::Dumped);
+                self.report
+                    .unsupported(&alloc.path_as_written, FieldDeviationReason::Dumped);
             }
         }
         if let Some(root) = self.take(&["initialtrieroot"]) {
             if !has_dump && !root.amount()?.is_zero() {
-                return Err(SettingFault::StateElsewhere { path: root.path });
+                return Err(SettingFault::StateElsewhere {
+                    path: root.path_as_written,
+                });
             }
-            self.report.unsupported(&root.path, Reason::Header);
+            self.report
+                .unsupported(&root.path_as_written, FieldDeviationReason::Header);
         }
 
-        let head = options.at_block.unwrap_or(u64::MAX);
-        transitions::drop_unreached(&mut self.fields, head, now(), &mut self.report)?;
+        let head = options.last_old_block.unwrap_or(u64::MAX);
+        transitions::drop_unreached(
+            &mut self.untranslated_settings,
+            head,
+            now(),
+            &mut self.report,
+        )?;
         self.drop_inactive(head);
 
         if let Some(id) = self.take(&["params.chainid", "config.chainid"]) {
@@ -293,24 +315,30 @@ impl Translator {
         )?;
 
         let has_recipient_flag = options
-            .assignments
+            .genesis_overrides
             .iter()
-            .any(|given| given.field == RECIPIENT_FIELD);
+            .any(|given| given.field_path == RECIPIENT_FIELD);
         self.translate_reward(has_recipient_flag)?;
 
-        let allow_lists = AllowLists::take(&mut self.fields, &mut self.report)?;
-        self.report_remaining_fields(&options.members)?;
+        let allow_lists = AllowLists::take(&mut self.untranslated_settings, &mut self.report)?;
+        self.report_remaining_fields(&options.granted_roles)?;
         Ok(allow_lists)
     }
 
     /// Refuses a Besu chain that signs with an elliptic curve other than secp256k1.
     fn check_curve(&mut self) -> Result<(), SettingFault> {
-        for curve in self.fields.take_all(|field| field.is("eccurve")) {
+        for curve in self
+            .untranslated_settings
+            .take_all(|field| field.normalized_path_ends_with("eccurve"))
+        {
             let name = curve.value.as_str().unwrap_or_default();
             if !name.trim().eq_ignore_ascii_case("secp256k1") {
-                return Err(SettingFault::OtherCurve { path: curve.path });
+                return Err(SettingFault::OtherCurve {
+                    path: curve.path_as_written,
+                });
             }
-            self.report.unsupported(&curve.path, Reason::Same);
+            self.report
+                .unsupported(&curve.path_as_written, FieldDeviationReason::Same);
         }
         Ok(())
     }
@@ -323,15 +351,17 @@ impl Translator {
             let gas = cap.amount()?.saturating_to::<u64>();
             is_cap_lifted = gas == 0 || gas > TRANSACTION_GAS_CAP;
             let reason = if is_cap_lifted {
-                Reason::GasCapLifted
+                FieldDeviationReason::GasCapLifted
             } else {
-                Reason::GasCap
+                FieldDeviationReason::GasCap
             };
-            self.report.differs(&cap.path, reason);
+            self.report.differs(&cap.path_as_written, reason);
         }
 
         match self.take(&["config.osakatime"]) {
-            Some(time) if is_cap_lifted => self.report.differs(&time.path, Reason::GasCapLifted),
+            Some(time) if is_cap_lifted => self
+                .report
+                .differs(&time.path_as_written, FieldDeviationReason::GasCapLifted),
             Some(time) => self.set(&time, "config.osakaTime", time.number()?.into(), None),
             None => {}
         }
@@ -340,87 +370,114 @@ impl Translator {
 
     /// Takes out the settings that were not in force at block `head` of the old chain.
     fn drop_inactive(&mut self, head: u64) {
-        let is_unset = |field: &Field| {
-            ZERO_IS_UNSET.iter().any(|name| field.is(name)) && matches!(field.number(), Ok(0))
+        let is_unset = |field: &ForeignSetting| {
+            ZERO_IS_UNSET
+                .iter()
+                .any(|name| field.normalized_path_ends_with(name))
+                && matches!(field.number(), Ok(0))
         };
-        for field in self.fields.take_all(is_unset) {
-            self.report.unsupported(&field.path, Reason::Unset);
+        for field in self.untranslated_settings.take_all(is_unset) {
+            self.report
+                .unsupported(&field.path_as_written, FieldDeviationReason::Unset);
         }
 
         // A Besu chain that moves from IBFT to QBFT has the settings of both. Keep only those of
         // the engine that ran at `head`.
-        if let Some(start) = self.fields.take_below(".config.qbft.startblock").pop() {
+        if let Some(start) = self
+            .untranslated_settings
+            .take_subtree(".config.qbft.startblock")
+            .pop()
+        {
             let is_qbft_pending = start.number().is_ok_and(|block| block > head);
             let (inactive_engine, reason) = if is_qbft_pending {
-                (".qbft.", Reason::NotReached)
+                (".qbft.", FieldDeviationReason::NotReached)
             } else {
-                (".ibft2.", Reason::Superseded)
+                (".ibft2.", FieldDeviationReason::Superseded)
             };
             for field in self
-                .fields
-                .take_all(|field| field.key.contains(inactive_engine))
+                .untranslated_settings
+                .take_all(|field| field.normalized_path.contains(inactive_engine))
             {
-                self.report.unsupported(&field.path, reason);
+                self.report.unsupported(&field.path_as_written, reason);
             }
-            self.report.unsupported(&start.path, Reason::Consensus);
+            self.report
+                .unsupported(&start.path_as_written, FieldDeviationReason::Consensus);
         }
     }
 
     /// Takes out the settings whose keys end in one of `names`, and returns the setting in force:
     /// the one of the last transition, or in a tie, the one that comes first in `names`. Reports
     /// the others as superseded.
-    fn take(&mut self, names: &[&str]) -> Option<Field> {
-        let rank = |field: &Field| names.iter().position(|name| field.is(name));
-        let mut candidates = self.fields.take_all(|field| rank(field).is_some());
-        candidates.sort_by_key(|field| (field.from_block, Reverse(rank(field))));
+    fn take(&mut self, names: &[&str]) -> Option<ForeignSetting> {
+        let rank = |field: &ForeignSetting| {
+            names
+                .iter()
+                .position(|name| field.normalized_path_ends_with(name))
+        };
+        let mut candidates = self
+            .untranslated_settings
+            .take_all(|field| rank(field).is_some());
+        candidates.sort_by_key(|field| (field.transition_block_or_time, Reverse(rank(field))));
 
         let in_force = candidates.pop();
         for field in candidates {
-            self.report.unsupported(&field.path, Reason::Superseded);
+            self.report
+                .unsupported(&field.path_as_written, FieldDeviationReason::Superseded);
         }
         in_force
     }
 
     /// Sets the template's field `to`, and reports that its value comes from `source`. `why` says
     /// how the effect differs on the new chain, if it does.
-    fn set(&mut self, source: &Field, to: &'static str, value: Value, why: Option<Reason>) {
+    fn set(
+        &mut self,
+        source: &ForeignSetting,
+        to: &'static str,
+        value: Value,
+        why: Option<FieldDeviationReason>,
+    ) {
         // A manager precompile of Subnet-EVM may have changed such a setting since the genesis.
-        let is_managed = source.key.contains("managerconfig.")
-            || (source.key.contains(".feeconfig.")
-                && self.fields.has(&[".config.feemanagerconfig"]));
-        let why = why.or(is_managed.then_some(Reason::Managed));
-        let why = why.or((source.from_block > 0).then_some(Reason::FromBlockZero));
+        let is_managed = source.normalized_path.contains("managerconfig.")
+            || (source.normalized_path.contains(".feeconfig.")
+                && self
+                    .untranslated_settings
+                    .has(&[".config.feemanagerconfig"]));
+        let why = why.or(is_managed.then_some(FieldDeviationReason::Managed));
+        let why = why
+            .or((source.transition_block_or_time > 0)
+                .then_some(FieldDeviationReason::FromBlockZero));
 
         self.report.translated(
-            &source.path,
+            &source.path_as_written,
             Some(source.value.clone()),
             to,
             value.clone(),
             why,
         );
-        parameters::set(&mut self.settings, to, value);
+        parameters::set(&mut self.template_settings, to, value);
     }
 
     /// Sets the template's field `to` to an assumed value, because the setting `absent` is missing.
-    fn assume(&mut self, absent: &str, to: &'static str, value: Value, why: Reason) {
+    fn assume(&mut self, absent: &str, to: &'static str, value: Value, why: FieldDeviationReason) {
         self.report
             .translated(&format!("no {absent}"), None, to, value.clone(), Some(why));
-        parameters::set(&mut self.settings, to, value);
+        parameters::set(&mut self.template_settings, to, value);
     }
 
     /// Takes out a boolean setting, and returns it if it is on.
-    fn take_if_on(&mut self, name: &str) -> Result<Option<Field>, SettingFault> {
+    fn take_if_on(&mut self, name: &str) -> Result<Option<ForeignSetting>, SettingFault> {
         let Some(field) = self.take(&[name]) else {
             return Ok(None);
         };
-        if field.switch()? {
+        if field.boolean()? {
             return Ok(Some(field));
         }
-        self.report.unsupported(&field.path, Reason::Unset);
+        self.report
+            .unsupported(&field.path_as_written, FieldDeviationReason::Unset);
         Ok(None)
     }
 
-    fn translate_gas_limit(&mut self, client: Client) -> Result<(), SettingFault> {
+    fn translate_gas_limit(&mut self, client: OldChainClient) -> Result<(), SettingFault> {
         let names = [
             "miner.gaslimit",
             "initialfeeconfig.gaslimit",
@@ -433,11 +490,15 @@ impl Translator {
         };
 
         let gas = field.number()?;
-        let is_limit_of_block_zero = field.key == ".gaslimit" && client != Client::PolygonEdge;
+        let is_limit_of_block_zero =
+            field.normalized_path == ".gaslimit" && client != OldChainClient::PolygonEdge;
         let (gas, why) = if is_storable(gas) {
-            (gas, is_limit_of_block_zero.then_some(Reason::FirstGasLimit))
+            (
+                gas,
+                is_limit_of_block_zero.then_some(FieldDeviationReason::FirstGasLimit),
+            )
         } else {
-            (DEFAULT_GAS_LIMIT, Some(Reason::Unstorable))
+            (DEFAULT_GAS_LIMIT, Some(FieldDeviationReason::Unstorable))
         };
         self.set(&field, "gasLimit", gas.to_string().into(), why);
         Ok(())
@@ -448,7 +509,7 @@ impl Translator {
         let (gas, why) = if is_storable(old_limit) {
             (old_limit, None)
         } else {
-            (DEFAULT_GAS_LIMIT, Some(Reason::Unstorable))
+            (DEFAULT_GAS_LIMIT, Some(FieldDeviationReason::Unstorable))
         };
         let field = "gasLimit";
         let gas = Value::from(gas.to_string());
@@ -457,7 +518,7 @@ impl Translator {
         let source = "gas limit of the last old block";
         self.report
             .translated(source, Some(old_limit.into()), field, gas.clone(), why);
-        parameters::set(&mut self.settings, field, gas);
+        parameters::set(&mut self.template_settings, field, gas);
     }
 
     /// Sets the base fee floor, and keeps a fixed base fee fixed.
@@ -468,7 +529,8 @@ impl Translator {
             ".config.subnetevmtimestamp",
             ".params.forks.london",
         ];
-        let has_base_fee = self.fields.has(&london_keys) || self.fields.has(&[".config.feeconfig"]);
+        let has_base_fee = self.untranslated_settings.has(&london_keys)
+            || self.untranslated_settings.has(&[".config.feeconfig"]);
         let zero_base_fee = self.take_if_on("zerobasefee")?;
         let goquorum_mode = self.take_if_on("isquorum")?;
 
@@ -477,12 +539,12 @@ impl Translator {
                 &fixed,
                 parameters::FEE_MULTIPLE,
                 1.into(),
-                Some(Reason::FixedFee),
+                Some(FieldDeviationReason::FixedFee),
             );
         }
 
         if zero_base_fee.is_some() || goquorum_mode.is_some() {
-            let has_prices = self.fields.has(&[
+            let has_prices = self.untranslated_settings.has(&[
                 ".config.enablegaspriceblock",
                 ".config.transitions.gaspriceenabled",
             ]);
@@ -491,27 +553,32 @@ impl Translator {
                     source,
                     FLOOR_FIELD,
                     0.into(),
-                    has_prices.then_some(Reason::NoBaseFee),
+                    has_prices.then_some(FieldDeviationReason::NoBaseFee),
                 );
             }
         } else if let Some(min_fee) = self.take(&["initialfeeconfig.minbasefee", "minbasefee"]) {
             self.set(&min_fee, FLOOR_FIELD, min_fee.number()?.into(), None);
         } else if !has_base_fee {
-            self.assume("London fork", FLOOR_FIELD, 0.into(), Reason::NoBaseFee);
+            self.assume(
+                "London fork",
+                FLOOR_FIELD,
+                0.into(),
+                FieldDeviationReason::NoBaseFee,
+            );
         } else if let Some(initial_fee) = self.take(&["basefeepergas", "basefee"]) {
             let fee = initial_fee.number()?;
             self.set(
                 &initial_fee,
                 FLOOR_FIELD,
                 fee.into(),
-                (fee > 0).then_some(Reason::FeeFloor),
+                (fee > 0).then_some(FieldDeviationReason::FeeFloor),
             );
         } else {
             self.assume(
                 "baseFeePerGas",
                 FLOOR_FIELD,
                 DEFAULT_BASE_FEE_FLOOR.into(),
-                Reason::FeeFloor,
+                FieldDeviationReason::FeeFloor,
             );
         }
         Ok(())
@@ -519,7 +586,7 @@ impl Translator {
 
     /// Sets the block period. Keeps the interval of empty blocks too, because contracts use
     /// `block.number` as a clock.
-    fn translate_block_period(&mut self, client: Client) -> Result<(), SettingFault> {
+    fn translate_block_period(&mut self, client: OldChainClient) -> Result<(), SettingFault> {
         let names = [
             "xblockperiodmilliseconds",
             "blockperiodseconds",
@@ -529,12 +596,14 @@ impl Translator {
             "blocktime",
         ];
         let given = self.take(&names);
-        let why = given.is_none().then_some(Reason::DefaultPeriod);
+        let why = given
+            .is_none()
+            .then_some(FieldDeviationReason::DefaultPeriod);
         let period = given.or_else(|| {
-            Some(Field {
-                path: "block period".to_owned(),
-                key: String::new(),
-                from_block: 0,
+            Some(ForeignSetting {
+                path_as_written: "block period".to_owned(),
+                normalized_path: String::new(),
+                transition_block_or_time: 0,
                 value: self.default_period_s(client)?.into(),
             })
         });
@@ -553,14 +622,19 @@ impl Translator {
         let default_interval_ms = period_ms.max(ConsensusTiming::default().empty_block_interval_ms);
         let empty_period = self.take(&["emptyblockperiodseconds", "xemptyblockperiodseconds"]);
         let empty_switch = self.take(&["createemptyblocks"]);
-        let has_no_empty_blocks =
-            empty_switch.as_ref().map(Field::switch).transpose()? == Some(false);
+        let has_no_empty_blocks = empty_switch
+            .as_ref()
+            .map(ForeignSetting::boolean)
+            .transpose()?
+            == Some(false);
         let (source, interval, why) = match (empty_period.or(empty_switch), period) {
-            (Some(source), _) if has_no_empty_blocks => {
-                (source, max_interval_ms, Some(Reason::IdleBlocks))
-            }
+            (Some(source), _) if has_no_empty_blocks => (
+                source,
+                max_interval_ms,
+                Some(FieldDeviationReason::IdleBlocks),
+            ),
             (Some(source), _) => {
-                let stated_ms = if source.is("createemptyblocks") {
+                let stated_ms = if source.normalized_path_ends_with("createemptyblocks") {
                     0
                 } else {
                     milliseconds(&source)?
@@ -569,13 +643,15 @@ impl Translator {
                     0 => default_interval_ms,
                     interval_ms => interval_ms,
                 };
-                let why = (wanted_ms > max_interval_ms).then_some(Reason::IdleBlocks);
+                let why = (wanted_ms > max_interval_ms).then_some(FieldDeviationReason::IdleBlocks);
                 (source, wanted_ms.min(max_interval_ms), why)
             }
             // Subnet-EVM, and a chain with a period of 0, make blocks only for transactions.
-            (None, Some(period)) if period_ms == 0 || client == Client::SubnetEvm => {
-                (period, default_interval_ms, Some(Reason::IdleBlocks))
-            }
+            (None, Some(period)) if period_ms == 0 || client == OldChainClient::SubnetEvm => (
+                period,
+                default_interval_ms,
+                Some(FieldDeviationReason::IdleBlocks),
+            ),
             (None, Some(period)) => (period, period_ms, why),
             (None, None) => return Ok(()),
         };
@@ -594,18 +670,26 @@ impl Translator {
     }
 
     /// Returns the seconds between blocks where a genesis names a consensus engine, but no period.
-    fn default_period_s(&self, client: Client) -> Option<u64> {
+    fn default_period_s(&self, client: OldChainClient) -> Option<u64> {
         match client {
-            Client::Besu if self.fields.has(&[".config.clique"]) => Some(15),
-            Client::Besu if self.fields.has(&[".config.qbft", ".config.ibft2"]) => Some(1),
-            Client::GoQuorum
+            OldChainClient::Besu if self.untranslated_settings.has(&[".config.clique"]) => Some(15),
+            OldChainClient::Besu
                 if self
-                    .fields
-                    .has(&[".config.istanbul", ".config.ibft", ".config.qbft"]) =>
+                    .untranslated_settings
+                    .has(&[".config.qbft", ".config.ibft2"]) =>
+            {
+                Some(1)
+            }
+            OldChainClient::GoQuorum
+                if self.untranslated_settings.has(&[
+                    ".config.istanbul",
+                    ".config.ibft",
+                    ".config.qbft",
+                ]) =>
             {
                 Some(5)
             }
-            Client::PolygonEdge | Client::SubnetEvm => Some(2),
+            OldChainClient::PolygonEdge | OldChainClient::SubnetEvm => Some(2),
             _ => None,
         }
     }
@@ -622,7 +706,7 @@ impl Translator {
         };
 
         // Besu states sizes in bytes, GoQuorum in KiB.
-        let unit = if field.is("config.contractsizelimit") {
+        let unit = if field.normalized_path_ends_with("config.contractsizelimit") {
             1
         } else {
             1 << 10
@@ -633,7 +717,7 @@ impl Translator {
             &field,
             to,
             bytes.into(),
-            (bytes != wanted).then_some(Reason::Bounded),
+            (bytes != wanted).then_some(FieldDeviationReason::Bounded),
         );
         Ok(())
     }
@@ -642,7 +726,7 @@ impl Translator {
     /// whether a flag names one.
     fn translate_reward(&mut self, mut has_recipient: bool) -> Result<(), SettingFault> {
         let mode = self.take(&["beneficiarymode"]);
-        let is_validator = |mode: &Field| {
+        let is_validator = |mode: &ForeignSetting| {
             mode.value
                 .as_str()
                 .is_some_and(|mode| mode.to_lowercase().starts_with("validator"))
@@ -652,44 +736,60 @@ impl Translator {
         if let Some(field) = self.take(&["miningbeneficiary", "initialrewardconfig.rewardaddress"])
         {
             // A later transition that names only a beneficiary overrides the validator mode.
-            let pays_validators = mode
-                .as_ref()
-                .is_some_and(|mode| is_validator(mode) && mode.from_block >= field.from_block);
+            let pays_validators = mode.as_ref().is_some_and(|mode| {
+                is_validator(mode)
+                    && mode.transition_block_or_time >= field.transition_block_or_time
+            });
             recipient = field
                 .address()?
                 .filter(|_| !pays_validators)
                 .map(|address| json!(format!("{address:#x}")));
 
-            let has_fees = self.settings["axolotl"]["baseFeeFloor"] != 0;
-            let why = (has_fees && field.is("miningbeneficiary")).then_some(Reason::BaseFees);
+            let has_fees = self.template_settings["axolotl"]["baseFeeFloor"] != 0;
+            let why = (has_fees && field.normalized_path_ends_with("miningbeneficiary"))
+                .then_some(FieldDeviationReason::BaseFees);
             match &recipient {
                 Some(address) => self.set(&field, RECIPIENT_FIELD, address.clone(), why),
-                None if self.report.client == Some(Client::Besu)
+                None if self.report.client == Some(OldChainClient::Besu)
                     && field.any_address()?.is_some() =>
                 {
-                    self.report.differs(&field.path, Reason::ZeroBeneficiary);
+                    self.report.differs(
+                        &field.path_as_written,
+                        FieldDeviationReason::ZeroBeneficiary,
+                    );
                 }
-                None => self.report.unsupported(&field.path, Reason::Unset),
+                None => self
+                    .report
+                    .unsupported(&field.path_as_written, FieldDeviationReason::Unset),
             }
         }
         has_recipient |= recipient.is_some();
 
         match (mode, recipient) {
-            (Some(mode), Some(_)) => self.report.unsupported(&mode.path, Reason::Superseded),
-            (Some(mode), None) => self.report.unsupported(&mode.path, Reason::NoRecipient),
+            (Some(mode), Some(_)) => self
+                .report
+                .unsupported(&mode.path_as_written, FieldDeviationReason::Superseded),
+            (Some(mode), None) => self
+                .report
+                .unsupported(&mode.path_as_written, FieldDeviationReason::NoRecipient),
             (None, _) => {}
         }
         if let Some(field) = self.take_if_on("allowfeerecipients")? {
-            self.report.unsupported(&field.path, Reason::NoRecipient);
+            self.report
+                .unsupported(&field.path_as_written, FieldDeviationReason::NoRecipient);
         }
 
         if let Some(field) = self.take(&["blockreward"]) {
             match field.amount()? {
-                U256::ZERO => self.report.unsupported(&field.path, Reason::Unset),
+                U256::ZERO => self
+                    .report
+                    .unsupported(&field.path_as_written, FieldDeviationReason::Unset),
                 wei if has_recipient => {
                     self.set(&field, "axolotl.blockReward", wei.to_string().into(), None);
                 }
-                _ => self.report.unsupported(&field.path, Reason::NoRecipient),
+                _ => self
+                    .report
+                    .unsupported(&field.path_as_written, FieldDeviationReason::NoRecipient),
             }
         }
         Ok(())
@@ -697,26 +797,31 @@ impl Translator {
 
     /// Reports the fields that were not translated. Fails on a field that restricts who may send or
     /// deploy, unless flags restrict the same right: the new chain would otherwise be open to all.
-    fn report_remaining_fields(&mut self, granted: &Members) -> Result<(), SettingFault> {
-        for field in self.fields.take_all(|_| true) {
-            let Field {
-                path, key, value, ..
+    fn report_remaining_fields(&mut self, granted: &RoleMembers) -> Result<(), SettingFault> {
+        for field in self.untranslated_settings.take_all(|_| true) {
+            let ForeignSetting {
+                path_as_written: path,
+                normalized_path: key,
+                value,
+                ..
             } = &field;
             if is_restriction(key, value) && !key.starts_with(".params.bridge") {
                 let list = if field.restricts_deployers() {
-                    &granted.deployers
+                    &granted.deployer_allow_list
                 } else {
-                    &granted.senders
+                    &granted.sender_allow_list
                 };
                 if list.is_none() {
                     return Err(SettingFault::restriction(&field));
                 }
-                self.report.differs(path, Reason::Restriction);
+                self.report.differs(path, FieldDeviationReason::Restriction);
                 continue;
             }
 
             match known_fields::reason_for(&field) {
-                reason @ (Reason::Forks | Reason::StackSize) => self.report.differs(path, reason),
+                reason @ (FieldDeviationReason::Forks | FieldDeviationReason::StackSize) => {
+                    self.report.differs(path, reason)
+                }
                 reason => self.report.unsupported(path, reason),
             }
         }
@@ -735,11 +840,11 @@ fn is_storable(gas_limit: u64) -> bool {
 }
 
 /// Reads a block period. Polygon Edge writes nanoseconds, or a duration as Go prints it.
-fn milliseconds(field: &Field) -> Result<u64, SettingFault> {
-    if field.is("xblockperiodmilliseconds") {
+fn milliseconds(field: &ForeignSetting) -> Result<u64, SettingFault> {
+    if field.normalized_path_ends_with("xblockperiodmilliseconds") {
         return field.number();
     }
-    if !field.is("blocktime") {
+    if !field.normalized_path_ends_with("blocktime") {
         return Ok(field.number()?.saturating_mul(1_000));
     }
 

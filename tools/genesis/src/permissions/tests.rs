@@ -4,7 +4,7 @@ const ADMINISTRATOR: Address = Address::repeat_byte(1);
 const SENDER: Address = Address::repeat_byte(2);
 const DEPLOYER: Address = Address::repeat_byte(3);
 
-fn roles(senders: &[Address], deployers: &[Address]) -> Vec<(Address, Role)> {
+fn roles(senders: &[Address], deployers: &[Address]) -> Vec<(Address, AccountRole)> {
     let text = |accounts: &[Address]| accounts.iter().map(Address::to_string).collect();
     let args = PermissionArgs {
         administrators: text(&[ADMINISTRATOR]),
@@ -20,23 +20,27 @@ fn roles(senders: &[Address], deployers: &[Address]) -> Vec<(Address, Role)> {
 
 #[test]
 fn an_omitted_role_list_does_not_restrict_that_right() {
-    let administrator = (ADMINISTRATOR, Role::Administrator);
+    let administrator = (ADMINISTRATOR, AccountRole::Administrator);
     let all = |role| (Address::ZERO, role);
-    assert_eq!(roles(&[], &[]), [all(Role::Deployer), administrator]);
+    assert_eq!(roles(&[], &[]), [all(AccountRole::Deployer), administrator]);
     assert_eq!(
         roles(&[SENDER], &[]),
-        [administrator, (SENDER, Role::Deployer)]
+        [administrator, (SENDER, AccountRole::Deployer)]
     );
     assert_eq!(
         roles(&[], &[DEPLOYER]),
-        [all(Role::Sender), administrator, (DEPLOYER, Role::Deployer)]
+        [
+            all(AccountRole::Sender),
+            administrator,
+            (DEPLOYER, AccountRole::Deployer)
+        ]
     );
     assert_eq!(
         roles(&[SENDER], &[DEPLOYER]),
         [
             administrator,
-            (SENDER, Role::Sender),
-            (DEPLOYER, Role::Deployer)
+            (SENDER, AccountRole::Sender),
+            (DEPLOYER, AccountRole::Deployer)
         ]
     );
 }

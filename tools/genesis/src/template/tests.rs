@@ -65,7 +65,7 @@ fn limits_rewards_and_standard_contracts_have_flags() {
     assert_eq!(axolotl["feeRecipient"], OWNER);
     assert!(!axolotl_ledger::standard_contracts::are_missing_in(
         &template,
-        axolotl_ledger::standard_contracts::Selection::All
+        axolotl_ledger::standard_contracts::StandardContractSelection::All
     ));
     TemplateFile::read(&template.to_string(), now()).unwrap();
     assert!(asked(&["--dev", "--block-reward=1"], &["4242", ""]).is_err());

@@ -6,7 +6,8 @@ use alloy_eips::eip2935::HISTORY_STORAGE_ADDRESS;
 use alloy_primitives::{Address, B256, U64, U256};
 use anyhow::ensure;
 use axolotl_ledger::{
-    forks::FORKS_ADDRESS, permissions::PERMISSIONS_ADDRESS, standard_contracts::Selection,
+    forks::FORKS_ADDRESS, permissions::PERMISSIONS_ADDRESS,
+    standard_contracts::StandardContractSelection,
 };
 use axolotl_old_chain::is_private;
 use indicatif::ProgressBar;
@@ -14,11 +15,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::{
-    LastBlock,
-    sample::{self, Sample},
+    LastOldBlock,
+    sample::{self, RandomSample},
 };
 use crate::import::{
-    begin,
+    begin_progress_step,
     old_node::{OldNode, is_unsupported},
 };
 
@@ -39,7 +40,7 @@ const MAX_QUOTED_CHARS: usize = 200;
 
 /// How much was compared.
 #[derive(Debug, Default, Serialize)]
-pub(super) struct Compared {
+pub(super) struct ComparedCounts {
     accounts: usize,
     slots: usize,
     blocks: usize,
@@ -47,7 +48,7 @@ pub(super) struct Compared {
     log_queries: usize,
 }
 
-impl fmt::Display for Compared {
+impl fmt::Display for ComparedCounts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -59,7 +60,7 @@ impl fmt::Display for Compared {
 
 /// A call that the chains answer differently.
 #[derive(Debug, Serialize)]
-pub(super) struct Difference {
+pub(super) struct RpcAnswerDifference {
     method: &'static str,
     params: Value,
     /// JSON pointer of the first value that differs; empty for the whole answer.
@@ -68,7 +69,7 @@ pub(super) struct Difference {
     new: String,
 }
 
-impl fmt::Display for Difference {
+impl fmt::Display for RpcAnswerDifference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
             method,
@@ -82,33 +83,33 @@ impl fmt::Display for Difference {
 }
 
 /// One comparison of the two chains.
-pub(super) struct Comparison<'a> {
-    old: &'a OldNode,
-    new: &'a OldNode,
+pub(super) struct ChainComparison<'a> {
+    old_chain_node: &'a OldNode,
+    new_chain_node: &'a OldNode,
     last_old_height: u64,
     sample_size: usize,
     progress: &'a ProgressBar,
-    template_accounts: Sample<Address>,
-    template_slots: Sample<(Address, B256)>,
+    template_accounts: RandomSample<Address>,
+    template_slots: RandomSample<(Address, B256)>,
     /// Accounts of the compared transactions. They can reveal an account that the template lacks.
-    transaction_parties: Sample<Address>,
-    pub(super) compared: Compared,
-    pub(super) differences: Vec<Difference>,
+    transaction_parties: RandomSample<Address>,
+    pub(super) compared_counts: ComparedCounts,
+    pub(super) differences: Vec<RpcAnswerDifference>,
     pub(super) warnings: Vec<String>,
 }
 
-impl<'a> Comparison<'a> {
+impl<'a> ChainComparison<'a> {
     /// Checks that the new chain continues the old node's chain, and has missed none of its
     /// transactions.
     pub(super) fn new(
         old: &'a OldNode,
         new: &'a OldNode,
-        last: LastBlock,
+        last: LastOldBlock,
         samples: usize,
         progress: &'a ProgressBar,
     ) -> anyhow::Result<Self> {
         ensure!(
-            old.has(last.number, last.hash)?,
+            old.has_block(last.number, last.hash)?,
             "the old node lacks block {} ({}), which the new chain continues; check --from-rpc and --rpc",
             last.number,
             last.hash
@@ -121,15 +122,15 @@ impl<'a> Comparison<'a> {
         }
 
         Ok(Self {
-            old,
-            new,
+            old_chain_node: old,
+            new_chain_node: new,
             last_old_height: last.number,
             sample_size: samples,
             progress,
-            template_accounts: Sample::new(samples),
-            template_slots: Sample::new(samples),
-            transaction_parties: Sample::new(samples),
-            compared: Compared::default(),
+            template_accounts: RandomSample::new(samples),
+            template_slots: RandomSample::new(samples),
+            transaction_parties: RandomSample::new(samples),
+            compared_counts: ComparedCounts::default(),
             differences: Vec::new(),
             warnings: Vec::new(),
         })
@@ -153,9 +154,9 @@ impl<'a> Comparison<'a> {
     /// transactions, if they are known from a copy of the history.
     pub(super) fn compare_history(
         &mut self,
-        busy_heights: Option<Sample<u64>>,
+        busy_heights: Option<RandomSample<u64>>,
     ) -> anyhow::Result<()> {
-        let first = self.old.origin()?;
+        let first = self.old_chain_node.origin()?;
         let busy_heights = match busy_heights {
             Some(known) => known,
             None => self.search_busy_heights(first)?,
@@ -168,13 +169,13 @@ impl<'a> Comparison<'a> {
         ));
         heights.extend(busy_heights.into_items().filter(|height| *height >= first));
 
-        begin(self.progress, "comparing blocks", heights.len() as u64);
+        begin_progress_step(self.progress, "comparing blocks", heights.len() as u64);
         for height in heights {
             self.compare_block(first, height)?;
             self.progress.inc(1);
         }
 
-        if self.compared.receipts == 0 {
+        if self.compared_counts.receipts == 0 {
             self.warnings.push(
                 "no sampled block has a transaction, so no receipt or log was compared; add --history, or raise --samples"
                     .to_owned(),
@@ -184,23 +185,23 @@ impl<'a> Comparison<'a> {
     }
 
     /// Draws a sample of the blocks with transactions, by asking the old node about random heights.
-    fn search_busy_heights(&self, first: u64) -> anyhow::Result<Sample<u64>> {
+    fn search_busy_heights(&self, first: u64) -> anyhow::Result<RandomSample<u64>> {
         let heights = sample::heights(
             first,
             self.last_old_height,
             self.sample_size * SEARCHED_BLOCKS_PER_SAMPLE,
         );
-        begin(
+        begin_progress_step(
             self.progress,
             "looking for transactions",
             heights.len() as u64,
         );
         let params = heights.iter().map(|height| json!([U64::from(*height)]));
         let counts = self
-            .old
+            .old_chain_node
             .batch::<U64>("eth_getBlockTransactionCountByNumber", params);
 
-        let mut busy = Sample::new(self.sample_size);
+        let mut busy = RandomSample::new(self.sample_size);
         for (height, count) in heights.iter().zip(counts) {
             if !count?.is_zero() {
                 busy.offer(&height.to_be_bytes(), *height);
@@ -213,7 +214,7 @@ impl<'a> Comparison<'a> {
     fn compare_block(&mut self, first: u64, height: u64) -> anyhow::Result<()> {
         let block = self.compare("eth_getBlockByNumber", json!([U64::from(height), true]))?;
         self.compare("eth_getBlockByHash", json!([block["hash"], false]))?;
-        self.compared.blocks += 1;
+        self.compared_counts.blocks += 1;
 
         // Skip private transactions: the node of a party to one shows its private receipt, which
         // is not migrated.
@@ -226,7 +227,7 @@ impl<'a> Comparison<'a> {
             let hash = &transaction["hash"];
             self.compare("eth_getTransactionByHash", json!([hash]))?;
             let receipt = self.compare("eth_getTransactionReceipt", json!([hash]))?;
-            self.compared.receipts += 1;
+            self.compared_counts.receipts += 1;
 
             let first_log_address = &receipt["logs"][0]["address"];
             emitter = emitter.or(Address::deserialize(first_log_address).ok());
@@ -251,7 +252,7 @@ impl<'a> Comparison<'a> {
                 "eth_getLogs",
                 json!([{ "fromBlock": from, "toBlock": to, "address": address }]),
             )?;
-            self.compared.log_queries += 1;
+            self.compared_counts.log_queries += 1;
         }
         Ok(())
     }
@@ -259,8 +260,12 @@ impl<'a> Comparison<'a> {
     /// Compares accounts and slots after the last old block with those of the new genesis.
     pub(super) fn compare_state(&mut self) -> anyhow::Result<()> {
         let chains = [
-            ("the old node", self.old, self.last_old_height),
-            ("the new chain", self.new, self.last_old_height + 1),
+            ("the old node", self.old_chain_node, self.last_old_height),
+            (
+                "the new chain",
+                self.new_chain_node,
+                self.last_old_height + 1,
+            ),
         ];
         for (name, node, height) in chains {
             if !node.has_state(height)? {
@@ -271,17 +276,18 @@ impl<'a> Comparison<'a> {
             }
         }
 
-        let take_items =
-            |sample: &mut Sample<Address>| mem::replace(sample, Sample::new(0)).into_items();
+        let take_items = |sample: &mut RandomSample<Address>| {
+            mem::replace(sample, RandomSample::new(0)).into_items()
+        };
         let accounts: BTreeSet<_> = take_items(&mut self.template_accounts)
             .chain(take_items(&mut self.transaction_parties))
             .filter(|address| !is_written_by_import(*address))
             .collect();
-        let mut slots: BTreeSet<_> = mem::replace(&mut self.template_slots, Sample::new(0))
+        let mut slots: BTreeSet<_> = mem::replace(&mut self.template_slots, RandomSample::new(0))
             .into_items()
             .collect();
 
-        begin(self.progress, "comparing accounts", accounts.len() as u64);
+        begin_progress_step(self.progress, "comparing accounts", accounts.len() as u64);
         for address in accounts {
             self.compare_value("eth_getBalance", &[json!(address)])?;
             self.compare_value("eth_getTransactionCount", &[json!(address)])?;
@@ -289,14 +295,14 @@ impl<'a> Comparison<'a> {
             if has_code {
                 slots.extend((0..FIRST_SLOTS).map(|slot| (address, B256::with_last_byte(slot))));
             }
-            self.compared.accounts += 1;
+            self.compared_counts.accounts += 1;
             self.progress.inc(1);
         }
 
-        begin(self.progress, "comparing slots", slots.len() as u64);
+        begin_progress_step(self.progress, "comparing slots", slots.len() as u64);
         for (address, slot) in slots {
             self.compare_value("eth_getStorageAt", &[json!(address), json!(slot)])?;
-            self.compared.slots += 1;
+            self.compared_counts.slots += 1;
             self.progress.inc(1);
         }
         Ok(())
@@ -304,7 +310,7 @@ impl<'a> Comparison<'a> {
 
     /// Makes a call about the old blocks to both chains, and returns the old node's answer.
     fn compare(&mut self, method: &'static str, params: Value) -> anyhow::Result<Value> {
-        let old: Value = self.old.get(method, &params)?;
+        let old: Value = self.old_chain_node.get(method, &params)?;
         let new = self.ask_new(method, &params)?;
         self.record_if_different(method, params, &old, &new);
         Ok(old)
@@ -314,7 +320,9 @@ impl<'a> Comparison<'a> {
     /// parameter is the last old block for the old node, and the genesis block for the new chain.
     fn compare_value(&mut self, method: &'static str, key: &[Value]) -> anyhow::Result<Value> {
         let params_at = |height: u64| Value::from([key, &[json!(U64::from(height))]].concat());
-        let old: Value = self.old.get(method, &params_at(self.last_old_height))?;
+        let old: Value = self
+            .old_chain_node
+            .get(method, &params_at(self.last_old_height))?;
         let new = self.ask_new(method, &params_at(self.last_old_height + 1))?;
 
         // Clients differ in the leading zeros of numbers and slots.
@@ -332,7 +340,7 @@ impl<'a> Comparison<'a> {
 
     /// Returns the new chain's answer, or the text of its refusal: clients would get that too.
     fn ask_new(&self, method: &'static str, params: &Value) -> anyhow::Result<Value> {
-        match self.new.get(method, params) {
+        match self.new_chain_node.get(method, params) {
             Err(error) if is_unsupported(&error) => {
                 Ok(format!("error: {}", error.root_cause()).into())
             }
@@ -352,7 +360,7 @@ impl<'a> Comparison<'a> {
             return;
         };
         let quote = |value: &Value| value.to_string().chars().take(MAX_QUOTED_CHARS).collect();
-        self.differences.push(Difference {
+        self.differences.push(RpcAnswerDifference {
             method,
             params,
             at: at.escape_debug().to_string(),
@@ -366,7 +374,7 @@ impl<'a> Comparison<'a> {
 /// changes.
 fn is_written_by_import(address: Address) -> bool {
     [HISTORY_STORAGE_ADDRESS, FORKS_ADDRESS, PERMISSIONS_ADDRESS].contains(&address)
-        || Selection::All
+        || StandardContractSelection::All
             .contracts()
             .iter()
             .any(|contract| contract.address == address)

@@ -7,16 +7,16 @@ use std::{
 
 /// The items whose keys have the lowest hashes, under a hash function that differs in each run. An
 /// item that is offered twice counts once.
-pub(super) struct Sample<T> {
-    size: usize,
+pub(super) struct RandomSample<T> {
+    max_items: usize,
     hasher: RandomState,
     items_by_hash: BTreeMap<u64, T>,
 }
 
-impl<T> Sample<T> {
+impl<T> RandomSample<T> {
     pub(super) fn new(size: usize) -> Self {
         Self {
-            size,
+            max_items: size,
             hasher: RandomState::new(),
             items_by_hash: BTreeMap::new(),
         }
@@ -24,7 +24,7 @@ impl<T> Sample<T> {
 
     pub(super) fn offer(&mut self, key: &[u8], item: T) {
         self.items_by_hash.insert(self.hasher.hash_one(key), item);
-        if self.items_by_hash.len() > self.size {
+        if self.items_by_hash.len() > self.max_items {
             self.items_by_hash.pop_last();
         }
     }

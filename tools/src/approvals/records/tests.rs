@@ -32,7 +32,7 @@ fn an_epoch_number_is_reserved_for_only_one_record() {
 }
 
 #[test]
-fn a_generation_is_given_to_one_authority() {
+fn an_appointment_number_is_reserved_for_only_one_authority_key_per_chain() {
     let dir = tempfile::tempdir().unwrap();
     let records = RecordsArgs {
         records: Some(dir.path().join("elsewhere")),

@@ -53,12 +53,12 @@ fn report() -> PendingRecordReport {
 }
 
 #[test]
-fn values_come_from_the_record_whatever_the_node_claims() {
+fn a_review_shows_the_values_in_the_epoch_record_not_those_that_the_node_claims() {
     let claimed = PendingRecordReport {
         params_change: floor(1).params().cloned(),
         ..report()
     };
-    let reviewed = Reviewed::try_from(claimed).unwrap();
+    let reviewed = VerifiedChange::try_from(claimed).unwrap();
     let text = reviewed.describe();
     assert!(
         text.contains("base-fee-floor: 1000000000wei -> 18000000000000000000wei"),
@@ -83,14 +83,14 @@ fn a_record_that_does_not_match_its_hash_is_refused() {
         let mut altered = report();
         edit(altered.offline_review_data.as_mut().unwrap());
         assert!(
-            Reviewed::try_from(altered)
+            VerifiedChange::try_from(altered)
                 .unwrap_err()
                 .to_string()
                 .contains("do not match its hash")
         );
     }
     assert!(
-        Reviewed::try_from(PendingRecordReport {
+        VerifiedChange::try_from(PendingRecordReport {
             offline_review_data: None,
             ..report()
         })

@@ -8,23 +8,23 @@ use crate::backup::single::Manifest;
 
 /// The flags `--keep` and `--force`.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::backup) struct Retention {
-    pub(in crate::backup) keep: NonZeroUsize,
+pub(in crate::backup) struct BackupRetention {
+    pub(in crate::backup) backups_to_keep: NonZeroUsize,
     /// Whether the last copy of an old block may be removed.
-    pub(in crate::backup) force: bool,
+    pub(in crate::backup) may_remove_last_copy: bool,
 }
 
 /// Why a backup stays although it is not among the newest.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum StillNeeded {
+pub(super) enum ReasonToKeepBackup {
     #[error("it has later blocks than the new backup")]
     LaterBlocks,
     #[error("no other backup here has {0}")]
     LastCopy(BlockRanges),
 }
 
-impl Retention {
-    /// Returns the backups beyond the newest `keep`, each with the reason to keep it, if any.
+impl BackupRetention {
+    /// Returns the backups beyond the newest `backups_to_keep`, each with the reason to keep it, if any.
     ///
     /// `new` always stays, even if another backup has a later timestamp. `others` are the remaining
     /// backups of the same chain and kind, newest first. Only a backup that `is_intact` counts as a
@@ -34,7 +34,7 @@ impl Retention {
         new: &Manifest,
         others: &'a [Manifest],
         is_intact: impl Fn(&Manifest) -> bool,
-    ) -> Vec<(&'a Manifest, Option<StillNeeded>)> {
+    ) -> Vec<(&'a Manifest, Option<ReasonToKeepBackup>)> {
         // A backup whose timelines are unknown may be on another branch of the chain, so it does
         // not count as a copy of any block.
         let blocks_on_timeline = |backup: &Manifest| backup.blocks_on(new.timelines.as_ref()?);
@@ -48,7 +48,12 @@ impl Retention {
 
         // Start with the oldest, so that of two backups with the same blocks the newer one stays.
         let mut surplus = Vec::new();
-        for (index, old) in others.iter().enumerate().skip(self.keep.get() - 1).rev() {
+        for (index, old) in others
+            .iter()
+            .enumerate()
+            .skip(self.backups_to_keep.get() - 1)
+            .rev()
+        {
             // Find the blocks that would be lost without this backup.
             let blocks_in_old = std::mem::take(&mut blocks_in_others[index]);
             let copies: BlockCopies<usize> = blocks_in_others
@@ -61,11 +66,11 @@ impl Retention {
                 copies.missing(&blocks_on_timeline(old).unwrap_or_else(|| old.blocks()));
 
             // A state-only backup is not meant to preserve blocks.
-            let must_keep_last_copies = !self.force && !old.summary.state_only;
+            let must_keep_last_copies = !self.may_remove_last_copy && !old.summary.state_only;
             let reason = if old.summary.height > new.summary.height {
-                Some(StillNeeded::LaterBlocks)
+                Some(ReasonToKeepBackup::LaterBlocks)
             } else if must_keep_last_copies && !last_copies.is_empty() {
-                Some(StillNeeded::LastCopy(last_copies))
+                Some(ReasonToKeepBackup::LastCopy(last_copies))
             } else {
                 None
             };

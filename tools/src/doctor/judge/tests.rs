@@ -6,7 +6,7 @@ use axolotl_common::{
 use serde_json::{Value, json};
 
 use super::*;
-use crate::doctor::observe::{ObservationError, ValidatorSet};
+use crate::doctor::observe::{ObservationError, ObservedValidatorSet};
 
 fn key(seed: u8) -> PublicKey {
     KeyPair::from_seed(&[seed; 32]).public()
@@ -42,27 +42,27 @@ fn status() -> Value {
         "nodes": {"node1": node(1), "node2": node(2), "node3": node(3), "node4": node(4)}})
 }
 
-fn facts() -> Observations {
-    Observations {
+fn facts() -> DoctorObservations {
+    DoctorObservations {
         registry: Some(RegistryFacts {
             url: "http://registry:9090".to_owned(),
             status: Ok(Box::new(registry::read_status(status()).unwrap())),
-            clock_ahead_ms: Some(0),
+            local_clock_ahead_ms: Some(0),
             resolved_addresses: Ok(vec![[10, 0, 0, 2].into()]),
             has_host_name: true,
             unresolved_node_names: Vec::new(),
             other_replica_errors: Vec::new(),
         }),
         ports: PortFacts {
-            http: (8080, Listener::Node),
-            rpc: (8545, Listener::Node),
-            p2p: (50051, Listener::Node),
+            http: (8080, PortListenerKind::Node),
+            rpc: (8545, PortListenerKind::Node),
+            p2p: (50051, PortListenerKind::Node),
         },
         node: Some((
             own(),
-            ValidatorSet {
-                quorum: 3,
-                keys: (1..=4).map(key).collect(),
+            ObservedValidatorSet {
+                quorum_size: 3,
+                validator_keys: (1..=4).map(key).collect(),
             },
         )),
         disk: DiskFacts {
@@ -72,15 +72,15 @@ fn facts() -> Observations {
             is_writable: true,
         },
         stored_genesis_hash: Some(Ok(Hash([7; 32]))),
-        template_differences: None,
+        genesis_template_differences: None,
         republishing_warning: None,
-        own_conditions: None,
+        own_node_conditions: None,
     }
 }
 
 /// Judges a system in which one thing is changed; returns the finding of `check`, and checks that no other
 /// is worse than a warning about it.
-fn after(check: &str, change: impl FnOnce(&mut Observations)) -> Finding {
+fn after(check: &str, change: impl FnOnce(&mut DoctorObservations)) -> DoctorFinding {
     let mut facts = facts();
     change(&mut facts);
     let findings = judge(&facts);
@@ -98,7 +98,7 @@ fn after(check: &str, change: impl FnOnce(&mut Observations)) -> Finding {
 }
 
 #[track_caller]
-fn expect(finding: &Finding, verdict: CheckResult, words: &str) {
+fn expect(finding: &DoctorFinding, verdict: CheckResult, words: &str) {
     assert_eq!(finding.verdict, verdict, "{finding:?}");
     let text = format!(
         "{}. {}",
@@ -114,17 +114,17 @@ fn expect(finding: &Finding, verdict: CheckResult, words: &str) {
     );
 }
 
-fn registry(facts: &mut Observations) -> &mut RegistryFacts {
+fn registry(facts: &mut DoctorObservations) -> &mut RegistryFacts {
     facts.registry.as_mut().unwrap()
 }
 
-fn set_status(facts: &mut Observations, pointer: &str, value: Value) {
+fn set_status(facts: &mut DoctorObservations, pointer: &str, value: Value) {
     let mut status = status();
     *status.pointer_mut(pointer).unwrap() = value;
     registry(facts).status = Ok(Box::new(registry::read_status(status).unwrap()));
 }
 
-fn node(facts: &mut Observations) -> &mut NodeSelfStatus {
+fn node(facts: &mut DoctorObservations) -> &mut NodeSelfStatus {
     &mut facts.node.as_mut().unwrap().0
 }
 
@@ -150,7 +150,7 @@ fn registry_faults_are_reported() {
     use CheckResult::{Fail, Warn};
     let finding = after("registry", |facts| {
         registry(facts).status = observation_error("no registry answers at X\nsecond line");
-        registry(facts).clock_ahead_ms = None;
+        registry(facts).local_clock_ahead_ms = None;
     });
     expect(&finding, Fail, "--without-registry");
     assert!(!finding.found.contains("second line"));
@@ -201,19 +201,21 @@ fn unresolved_names_are_reported() {
 #[test]
 fn closed_or_foreign_ports_are_reported() {
     let finding = after("ports", |facts| {
-        facts.ports.http.1 = Listener::Nobody;
-        facts.ports.rpc.1 = Listener::Nobody;
-        facts.ports.p2p.1 = Listener::Nobody;
+        facts.ports.http.1 = PortListenerKind::Nobody;
+        facts.ports.rpc.1 = PortListenerKind::Nobody;
+        facts.ports.p2p.1 = PortListenerKind::Nobody;
         facts.node = None;
     });
     expect(&finding, CheckResult::Fail, "Start the node");
     let finding = after("ports", |facts| {
-        facts.ports.http.1 = Listener::Other {
+        facts.ports.http.1 = PortListenerKind::Other {
             detail: "it answers 404 to /livez".into(),
         };
     });
     expect(&finding, CheckResult::Fail, "set HTTP_PORT");
-    let finding = after("ports", |facts| facts.ports.p2p.1 = Listener::Nobody);
+    let finding = after("ports", |facts| {
+        facts.ports.p2p.1 = PortListenerKind::Nobody
+    });
     expect(&finding, CheckResult::Warn, "50051 (libp2p)");
 }
 
@@ -247,11 +249,11 @@ fn clock_skew_is_reported() {
         (1_999, CheckResult::Ok, "in sync"),
     ] {
         let finding = after("clock", |facts| {
-            registry(facts).clock_ahead_ms = Some(ahead);
+            registry(facts).local_clock_ahead_ms = Some(ahead);
         });
         expect(&finding, verdict, words);
     }
-    let finding = after("clock", |facts| registry(facts).clock_ahead_ms = None);
+    let finding = after("clock", |facts| registry(facts).local_clock_ahead_ms = None);
     expect(&finding, CheckResult::Warn, "sent no time");
 }
 
@@ -365,8 +367,8 @@ fn mixed_versions_are_reported() {
 fn a_node_that_does_not_answer_is_one_failure() {
     let mut facts = facts();
     facts.node = None;
-    facts.ports.http.1 = Listener::Nobody;
-    facts.ports.rpc.1 = Listener::Nobody;
+    facts.ports.http.1 = PortListenerKind::Nobody;
+    facts.ports.rpc.1 = PortListenerKind::Nobody;
     facts.stored_genesis_hash = None;
     let findings = judge(&facts);
     let failed: Vec<&str> = findings
@@ -378,7 +380,7 @@ fn a_node_that_does_not_answer_is_one_failure() {
 }
 
 #[test]
-fn a_node_without_a_registry_is_judged_by_itself() {
+fn a_healthy_node_without_a_registry_passes_every_check() {
     let mut facts = facts();
     facts.registry = None;
     for finding in judge(&facts) {
@@ -388,10 +390,10 @@ fn a_node_without_a_registry_is_judged_by_itself() {
 
 #[test]
 fn a_machine_with_a_gateway_needs_no_node_at_the_usual_ports() {
-    let gateway = |facts: &mut Observations, is_ready| {
-        facts.ports.rpc.1 = Listener::Gateway { is_ready };
-        facts.ports.http.1 = Listener::Nobody;
-        facts.ports.p2p.1 = Listener::Nobody;
+    let gateway = |facts: &mut DoctorObservations, is_ready| {
+        facts.ports.rpc.1 = PortListenerKind::Gateway { is_ready };
+        facts.ports.http.1 = PortListenerKind::Nobody;
+        facts.ports.p2p.1 = PortListenerKind::Nobody;
         registry(facts).unresolved_node_names = vec!["node2".to_owned()];
     };
     let found = after("ports", |facts| gateway(facts, true));
@@ -414,14 +416,14 @@ fn a_machine_with_a_gateway_needs_no_node_at_the_usual_ports() {
 }
 
 #[test]
-fn a_chain_of_another_template_is_a_fault() {
+fn a_chain_that_differs_from_the_configured_genesis_template_fails_the_genesis_check() {
     let differs = vec!["config.chainId: 1, the chain has 2".to_owned()];
     let found = after("genesis", |facts| {
-        facts.template_differences = Some(Ok(differs));
+        facts.genesis_template_differences = Some(Ok(differs));
     });
     expect(&found, CheckResult::Fail, "the chain has 2");
     let same = after("genesis", |facts| {
-        facts.template_differences = Some(Ok(Vec::new()));
+        facts.genesis_template_differences = Some(Ok(Vec::new()));
     });
     expect(&same, CheckResult::Ok, "");
 }

@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 
 use anyhow::Context;
-use axolotl_client::{options::asked_at, registry::RegistryClient};
-use axolotl_service::http_client::Trust;
+use axolotl_client::{options::connect_address, registry::RegistryClient};
+use axolotl_service::http_client::TlsTrust;
 
 use super::{
     NETWORK,
@@ -13,15 +13,15 @@ use super::{
 
 /// The services of one Compose project. A service that is not running has no address.
 #[derive(Clone, Debug)]
-pub(crate) struct Containers {
-    pub(crate) network: String,
+pub(crate) struct ComposeServices {
+    pub(crate) network_name: String,
     /// The common prefix of the containers' names.
-    pub(crate) prefix: String,
-    pub(crate) registry: Option<SocketAddr>,
-    pub(crate) gateway: Option<SocketAddr>,
+    pub(crate) name_prefix: String,
+    pub(crate) registry_address: Option<SocketAddr>,
+    pub(crate) gateway_address: Option<SocketAddr>,
 }
 
-impl Containers {
+impl ComposeServices {
     /// Lists the chains that have a registry container, running or not.
     pub(crate) fn all() -> anyhow::Result<Vec<Self>> {
         let format = format!("{{{{.Names}}}}|{{{{.Label \"{NETWORK}\"}}}}|{{{{.Ports}}}}");
@@ -44,10 +44,11 @@ impl Containers {
                 .iter()
                 .find(|[name, ..]| name.strip_suffix("gateway") == Some(prefix));
             Some(Self {
-                network: (*network).to_owned(),
-                prefix: prefix.to_owned(),
-                registry: published_address(ports, "->9090/tcp"),
-                gateway: gateway.and_then(|[.., ports]| published_address(ports, "->8545/tcp")),
+                network_name: (*network).to_owned(),
+                name_prefix: prefix.to_owned(),
+                registry_address: published_address(ports, "->9090/tcp"),
+                gateway_address: gateway
+                    .and_then(|[.., ports]| published_address(ports, "->8545/tcp")),
             })
         });
         Ok(chains.collect())
@@ -60,7 +61,7 @@ fn published_address(ports: &str, container_port_suffix: &str) -> Option<SocketA
     let address: SocketAddr = ports
         .split(", ")
         .find_map(|port| port.strip_suffix(container_port_suffix)?.parse().ok())?;
-    Some((asked_at(address.ip()), address.port()).into())
+    Some((connect_address(address.ip()), address.port()).into())
 }
 
 /// Returns a client of the registry in a container, with its admin token.
@@ -68,7 +69,7 @@ pub(crate) fn operator(container: &str, address: SocketAddr) -> anyhow::Result<R
     let token = docker(&["exec", container, "axolotl-registry", "admin-token"])?;
     RegistryClient::new(
         format!("http://{address}").parse()?,
-        Trust::System,
+        TlsTrust::System,
         Some(token.parse().context("the admin token")?),
     )
 }

@@ -1,9 +1,9 @@
 use super::*;
 
 #[test]
-fn only_its_own_ready_zone_may_be_switched_off() {
+fn maintenance_begin_succeeds_only_once_the_requested_zone_is_ready_and_end_once_it_is_released() {
+    use ChangeStage::{Done, Failed, Pending};
     use MaintenancePhase::{Ending, Expired, Preparing, Ready};
-    use Stage::{Done, Failed, Pending};
     let own: Zone = "a".parse().unwrap();
     for (shown, begin, end) in [
         (None, Failed, Done),
@@ -34,7 +34,7 @@ fn only_its_own_ready_zone_may_be_switched_off() {
 }
 
 #[test]
-fn a_reservation_lasts_from_a_second_to_a_week() {
+fn a_maintenance_duration_must_be_between_one_second_and_one_week() {
     let parsed = ["999ms", "1s", "168h", "169h", "soon"].map(|text| seconds(text).ok());
     assert_eq!(parsed, [None, Some(1), Some(MAX_MAINTENANCE_S), None, None]);
 }

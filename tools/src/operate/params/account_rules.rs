@@ -3,23 +3,23 @@
 use alloy_primitives::{Address, Bytes};
 use anyhow::ensure;
 use axolotl_common::params::AccountAddress;
-use axolotl_settings::Sources;
+use axolotl_settings::SettingSources;
 use serde_json::json;
 
 use super::administrators::node_of;
-use crate::operate::Operation;
+use crate::operate::ChainOperation;
 
 /// Asks the operator to confirm `contract`. Fails if the address has no code, because it would then
 /// refuse every sender.
 pub(super) async fn confirm(
-    operation: &Operation<'_>,
+    operation: &ChainOperation<'_>,
     contract: AccountAddress,
-    sources: &Sources,
+    sources: &SettingSources,
 ) -> anyhow::Result<()> {
     let contract = Address::from(contract.0);
     let status = operation.registry.status().await?;
     let fetch_code = async {
-        let node = node_of(&operation.target, &status, sources).await?;
+        let node = node_of(&operation.chain, &status, sources).await?;
         let code: Bytes = node.get("eth_getCode", json!([contract, "latest"])).await?;
         anyhow::Ok(code)
     };

@@ -3,36 +3,36 @@
 use alloy_primitives::{Address, U256};
 use anyhow::Context;
 use axolotl_client::{
-    json_rpc::JsonRpc,
+    json_rpc::JsonRpcClient,
     options::{EndpointArgs, RpcTokenArgs},
 };
 use axolotl_common::{params::AdministratorChanges, registry_api::StatusResponse};
 use axolotl_ledger::permissions::PERMISSIONS_ADDRESS;
-use axolotl_settings::{Role, Sources};
+use axolotl_settings::{Role, SettingSources};
 use serde_json::json;
 
 use crate::{
-    locate::{self, Target},
-    operate::Operation,
+    locate::{self, LocatedChain},
+    operate::ChainOperation,
 };
 
 /// Asks the operator to confirm if the change switches permissions on, or if an address looks wrong
 /// or cannot be checked.
 pub(super) async fn confirm(
-    operation: &Operation<'_>,
+    operation: &ChainOperation<'_>,
     roles: &AdministratorChanges,
-    sources: &Sources,
+    sources: &SettingSources,
 ) -> anyhow::Result<()> {
     let status = operation.registry.status().await?;
     let mut lines = Vec::new();
-    if !super::of(&status)?.in_force.requires_account_roles {
+    if !super::params_of(&status)?.in_force.requires_account_roles {
         lines.push(format!(
             "This switches permissions on permanently. Only the administrators ({roles}), and accounts to which they give a role, can \
              then send transactions. Without owners or offline keys, nobody else can ever replace them."
         ));
     }
 
-    let warnings = address_warnings(&operation.target, &status, roles, sources).await;
+    let warnings = address_warnings(&operation.chain, &status, roles, sources).await;
     lines.extend(warnings.unwrap_or_else(|error| {
         vec![format!(
             "Could not check the addresses for typos: {error:#}\nAXOLOTL_RPC and RPC_TOKEN_FILE name a node and its token."
@@ -48,10 +48,10 @@ pub(super) async fn confirm(
 
 /// Returns a client of a node or gateway of the registry's chain.
 pub(super) async fn node_of(
-    target: &Target,
+    target: &LocatedChain,
     status: &StatusResponse,
-    sources: &Sources,
-) -> anyhow::Result<JsonRpc> {
+    sources: &SettingSources,
+) -> anyhow::Result<JsonRpcClient> {
     let setting = |name| sources.get(Role::Client, name).map(|value| value.text);
     let endpoint = EndpointArgs {
         rpc: String::new(),
@@ -61,7 +61,7 @@ pub(super) async fn node_of(
     };
 
     let node = match target {
-        Target::Local(chain) if chain.gateway.is_some() => {
+        LocatedChain::Local(chain) if chain.gateway_address.is_some() => {
             locate::rpc_at(target, &endpoint, sources)?
         }
         _ => {
@@ -73,14 +73,14 @@ pub(super) async fn node_of(
             let url = setting("AXOLOTL_RPC")
                 .or(validator)
                 .context("no validator is up")?;
-            locate::rpc_at(&Target::Url { url }, &endpoint, sources)?
+            locate::rpc_at(&LocatedChain::Url { url }, &endpoint, sources)?
         }
     };
 
     anyhow::ensure!(
         Some(node.chain_id().await?) == status.chain_id,
         "{} serves another chain",
-        node.name()
+        node.redacted_url()
     );
     Ok(node)
 }
@@ -88,13 +88,13 @@ pub(super) async fn node_of(
 /// Returns a warning for each new administrator that has never sent a transaction or cannot pay for
 /// gas, and for each account that is to lose a role that it does not have.
 async fn address_warnings(
-    target: &Target,
+    target: &LocatedChain,
     status: &StatusResponse,
     roles: &AdministratorChanges,
-    sources: &Sources,
+    sources: &SettingSources,
 ) -> anyhow::Result<Vec<String>> {
     let node = node_of(target, status, sources).await?;
-    let has_fees = super::of(status)?.in_force.base_fee_floor > 0;
+    let has_fees = super::params_of(status)?.in_force.base_fee_floor > 0;
 
     let mut warnings = Vec::new();
     for account in roles.grant.iter().map(|account| Address::from(account.0)) {

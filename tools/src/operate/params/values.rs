@@ -8,7 +8,7 @@ use axolotl_common::params::{
     AccountAddress, AdministratorChanges, MaxBaseFeeMultiple, OldestRelease, Param, ParamsUpdate,
     Wei,
 };
-use axolotl_ledger::{amount::Amount, params::typed_address};
+use axolotl_ledger::{amount::Amount, params::parse_checksummed_address};
 use axolotl_service::user_file::value;
 
 use strum::VariantNames;
@@ -74,11 +74,11 @@ fn assign(update: &mut ParamsUpdate, param: Param, text: &str) -> anyhow::Result
         Param::FeeRecipient if text.eq_ignore_ascii_case("none") => {
             update.fee_recipient = Some(AccountAddress::ZERO);
         }
-        Param::FeeRecipient => update.fee_recipient = Some(typed_address(text)?),
+        Param::FeeRecipient => update.fee_recipient = Some(parse_checksummed_address(text)?),
         Param::AccountRules if text.eq_ignore_ascii_case("none") => {
             update.account_rules = Some(AccountAddress::ZERO);
         }
-        Param::AccountRules => update.account_rules = Some(typed_address(text)?),
+        Param::AccountRules => update.account_rules = Some(parse_checksummed_address(text)?),
         Param::BlockReward => {
             let reward = u128::try_from(wei()?).ok();
             update.block_reward = Some(Wei(reward.context("expected less than 2^128 wei")?));
@@ -100,8 +100,12 @@ fn assign(update: &mut ParamsUpdate, param: Param, text: &str) -> anyhow::Result
             let mut roles = AdministratorChanges::default();
             for account in text.split(',').map(str::trim) {
                 match account.strip_prefix('-') {
-                    Some(account) => roles.revoke.push(typed_address(account).context(advice)?),
-                    None => roles.grant.push(typed_address(account).context(advice)?),
+                    Some(account) => roles
+                        .revoke
+                        .push(parse_checksummed_address(account).context(advice)?),
+                    None => roles
+                        .grant
+                        .push(parse_checksummed_address(account).context(advice)?),
                 }
             }
 

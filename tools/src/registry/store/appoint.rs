@@ -16,10 +16,10 @@ use axolotl_registry::{
     authority::{read_key, replace},
     replica::witness::{self, WitnessError, WitnessFile},
     service::wall_ms,
-    signing::AuthorityKey,
+    signing::AuthorityKeyLocation,
     store::{
         self, Store,
-        rotation::{Installed, is_done, rotate},
+        rotation::{InstalledAuthority, is_done, rotate},
         shared::SharedTables,
     },
 };
@@ -44,13 +44,16 @@ pub struct AppointArgs {
 
 impl AppointArgs {
     /// Returns the new key and its appointment.
-    async fn read(&self, password: Option<&str>) -> anyhow::Result<(AuthorityKey, Appointment)> {
+    async fn read(
+        &self,
+        password: Option<&str>,
+    ) -> anyhow::Result<(AuthorityKeyLocation, Appointment)> {
         let missing = |file: &Path| format!("{}: there is no such file", file.display());
         let key = match (&self.authority_key, self.registry.secrets.signing.command()) {
-            (Some(file), None) => {
-                AuthorityKey::Here(read_key(file, password)?.with_context(|| missing(file))?)
-            }
-            (None, Some(command)) => AuthorityKey::Outside(command),
+            (Some(file), None) => AuthorityKeyLocation::Here(
+                read_key(file, password)?.with_context(|| missing(file))?,
+            ),
+            (None, Some(command)) => AuthorityKeyLocation::Outside(command),
             _ => bail!(
                 "specify the new key with exactly one of --authority-key and AUTHORITY_COMMAND"
             ),
@@ -77,7 +80,7 @@ pub(super) async fn run(args: &AppointArgs) -> anyhow::Result<String> {
     let secrets = &args.registry.secrets;
     let data_dir = &secrets.token.data_dir;
     let key_path = std::path::absolute(secrets.key_path())?;
-    let password = password::of_keys(secrets.key_password_file.as_deref())?;
+    let password = password::read_key_password(secrets.key_password_file.as_deref())?;
     let password = password.as_ref().map(|password| password.as_str());
     let (key, appointment) = args.read(password).await?;
     ensure!(
@@ -87,7 +90,7 @@ pub(super) async fn run(args: &AppointArgs) -> anyhow::Result<String> {
     );
 
     let witness = WitnessFile::open(data_dir)?;
-    let installed = Installed {
+    let installed = InstalledAuthority {
         key: read_key(&key_path, password)?.map(|old| old.public()),
         appointment: read_appointment(&appointment_path(data_dir))?,
     };
@@ -110,11 +113,11 @@ pub(super) async fn run(args: &AppointArgs) -> anyhow::Result<String> {
     let text = serde_json::to_vec_pretty(&appointment)?;
     replace(&appointment_path(data_dir), 0o644, &text)?;
     match &key {
-        AuthorityKey::Here(key) => {
+        AuthorityKeyLocation::Here(key) => {
             replace(&key_path, 0o600, key_file::write(key, password).as_bytes())?;
         }
-        AuthorityKey::Outside(_) if has_old_key => remove_durably(&key_path)?,
-        AuthorityKey::Outside(_) => {}
+        AuthorityKeyLocation::Outside(_) if has_old_key => remove_durably(&key_path)?,
+        AuthorityKeyLocation::Outside(_) => {}
     }
 
     Ok(format!(
@@ -133,7 +136,7 @@ async fn change_store(
     args: &StoreCommandArgs,
     witness: WitnessFile,
     appointment: Appointment,
-    installed: Installed,
+    installed: InstalledAuthority,
 ) -> anyhow::Result<bool> {
     let data_dir = &args.secrets.token.data_dir;
     let mut witnessed = witness.get();

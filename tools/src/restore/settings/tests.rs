@@ -2,9 +2,9 @@ use std::{os::unix::fs::PermissionsExt, path::PathBuf};
 
 use axolotl_registry_server::config::ServeArgs;
 use axolotl_settings::{
-    Catalogue, Plan,
+    SettingsCatalogue, SettingsPlan,
     catalogue::command_of,
-    marks::{Input, Security},
+    marks::{InputFileMark, SecurityMark},
 };
 use clap::{Arg, Command, value_parser};
 use tempfile::TempDir;
@@ -15,16 +15,16 @@ use crate::up::UpArgs;
 const TOKEN: &str = "RPC_TOKEN_FILE";
 const GATEWAY_TOKEN: &str = "GATEWAY_TOKEN_FILE";
 
-fn sources(variables: &[(&str, &str)]) -> Sources {
+fn sources(variables: &[(&str, &str)]) -> SettingSources {
     let plain = |name: &'static str| Arg::new(name).env(name);
     let file = |name: &'static str| {
         plain(name)
             .value_parser(value_parser!(PathBuf))
-            .add(Input::File)
-            .add(Security)
+            .add(InputFileMark::File)
+            .add(SecurityMark)
     };
 
-    let catalogue = Catalogue::new(&[
+    let catalogue = SettingsCatalogue::new(&[
         (Role::Registry, &command_of::<ServeArgs>()),
         (
             Role::Gateway,
@@ -36,7 +36,7 @@ fn sources(variables: &[(&str, &str)]) -> Sources {
         ),
         (Role::Launcher, &command_of::<UpArgs>()),
     ]);
-    Sources::new(
+    SettingSources::new(
         catalogue,
         variables
             .iter()
@@ -46,7 +46,10 @@ fn sources(variables: &[(&str, &str)]) -> Sources {
 
 fn save(variables: &[(&str, &str)]) -> SavedSettings {
     let sources = sources(variables);
-    SavedSettings::new(&sources.catalogue, |role| plan::given(&sources, role)).with_files()
+    SavedSettings::new(&sources.catalogue, |role| {
+        plan::values_given_to(&sources, role)
+    })
+    .with_files()
 }
 
 struct Machine {
@@ -75,7 +78,12 @@ impl Machine {
     }
 
     /// Returns the plans of a restore, and of a plain `up` after it.
-    fn restore(&self, saved: &SavedSettings, url: Option<&str>, mut now: Sources) -> [Plan; 2] {
+    fn restore(
+        &self,
+        saved: &SavedSettings,
+        url: Option<&str>,
+        mut now: SettingSources,
+    ) -> [SettingsPlan; 2] {
         self.site.recall(&mut now).unwrap();
         apply(
             saved,
@@ -89,7 +97,7 @@ impl Machine {
         let mut later = sources(&[]);
         self.site.recall(&mut later).unwrap();
         [now, later].map(|sources| {
-            let mut plan = Plan::new(&sources, self.site.launcher());
+            let mut plan = SettingsPlan::new(&sources, self.site.launcher());
             if self.site.docker {
                 plan.flatten();
             }
@@ -99,7 +107,7 @@ impl Machine {
     }
 }
 
-fn tokens(plan: &Plan) -> [String; 2] {
+fn tokens(plan: &SettingsPlan) -> [String; 2] {
     [(Role::Gateway, GATEWAY_TOKEN), (Role::Node, TOKEN)]
         .map(|(role, name)| fs::read_to_string(plan.text(role, name).unwrap()).unwrap())
 }
@@ -147,7 +155,7 @@ fn a_user_value_overrides_only_the_saved_value_of_the_same_setting() {
     ]);
     let config = machine.file("a.toml", "rpc_token_file = 'new'\nmax_nodes = 9");
     let mut now = sources(&[("SPARE_NODES", "1")]);
-    now.config = Some(SettingsFile::read(Path::new(&config)).unwrap());
+    now.config_file = Some(SettingsFile::read(Path::new(&config)).unwrap());
     for plan in machine.restore(&saved, None, now) {
         assert_eq!(tokens(&plan), ["own", "new"]);
         assert_eq!(plan.text(Role::Registry, "SPARE_NODES"), Some("1"));
@@ -202,7 +210,7 @@ fn restoring_a_setting_whose_file_the_backup_lacks_fails_until_the_user_supplies
         &mut now,
     )
     .unwrap();
-    assert!(now.config.is_none() && !machine.site.directory().unwrap().exists());
+    assert!(now.config_file.is_none() && !machine.site.directory().unwrap().exists());
 }
 
 #[test]
@@ -226,9 +234,9 @@ fn unpacked_settings_files_are_private_and_still_work_after_their_directory_is_m
     }
 
     let mut now = sources(&[]);
-    now.config = Some(SettingsFile::read(&moved.join(FILE)).unwrap());
+    now.config_file = Some(SettingsFile::read(&moved.join(FILE)).unwrap());
     assert_eq!(
-        tokens(&Plan::new(&now, machine.site.launcher())),
+        tokens(&SettingsPlan::new(&now, machine.site.launcher())),
         ["old", "old"]
     );
     assert_eq!(

@@ -8,20 +8,20 @@ use std::{
 
 use anyhow::{Context, anyhow, bail};
 use axolotl_client::{
-    http::{cause, client_of, rpc_client},
-    options::{RpcTokenArgs, asked_at},
+    http::{client_with_token, describe_error, rpc_client},
+    options::{RpcTokenArgs, connect_address},
 };
 use axolotl_common::registry_api::{NodeSelfStatus, Problem};
 use axolotl_service::{http_client::read_body, rpc_access::read_plain_token, url_secrets};
-use axolotl_settings::{Role, Sources};
+use axolotl_settings::{Role, SettingSources};
 use futures::future::join_all;
 use reqwest::{Client, StatusCode};
 use serde_json::json;
 
 use super::{MemberSurvey, NodeAnswer};
 use crate::{
-    local::{SERVICE_DIRECTORY, home::Home},
-    locate::{ChainArgs, PLAYBOOK_SITE, Target, is_flag, rpc_trust},
+    local::{SERVICE_DIRECTORY, home::ChainHome},
+    locate::{ChainArgs, LocatedChain, PLAYBOOK_SITE, is_flag, rpc_trust},
     status::gateway::GatewayStatus,
 };
 
@@ -33,14 +33,14 @@ const MAX_STATUS_BYTES: usize = 4 << 20;
 #[derive(Debug)]
 pub(crate) struct OwnEndpoints {
     /// The URL of each node's `HTTP_PORT`.
-    pub(crate) nodes: Vec<String>,
-    pub(crate) gateway: Option<String>,
+    pub(crate) node_urls: Vec<String>,
+    pub(crate) gateway_url: Option<String>,
 }
 
 impl OwnEndpoints {
     /// Returns the endpoints if the settings name no registry, and clearly belong to a follower or
     /// to a member's site directory.
-    pub(crate) fn in_settings(chain: &ChainArgs, sources: &Sources) -> Option<Self> {
+    pub(crate) fn in_settings(chain: &ChainArgs, sources: &SettingSources) -> Option<Self> {
         if names_chain(chain, sources) || setting(sources, Role::Client, "REGISTRY_URL").is_some() {
             return None;
         }
@@ -50,10 +50,12 @@ impl OwnEndpoints {
 
         let gateway = chain
             .lone_gateway(sources)
-            .filter(|_| sources.config.is_some())?;
+            .filter(|_| sources.config_file.is_some())?;
         Some(Self {
-            nodes: Vec::from_iter(is_on_member_machine(sources).then(|| local_node_url(sources))),
-            gateway: Some(gateway),
+            node_urls: Vec::from_iter(
+                is_on_member_machine(sources).then(|| local_node_url(sources)),
+            ),
+            gateway_url: Some(gateway),
         })
     }
 
@@ -61,22 +63,23 @@ impl OwnEndpoints {
     ///
     /// Returns `None` if the command is about a particular registry, or this machine has one. A
     /// check of that registry must not pass because some node is healthy.
-    pub(crate) fn instead_of(
-        target: &Target,
+    pub(crate) fn fallback_for(
+        target: &LocatedChain,
         chain: &ChainArgs,
-        sources: &Sources,
+        sources: &SettingSources,
     ) -> Option<Self> {
-        let has_own_registry = matches!(target, Target::Local(_))
+        let has_own_registry = matches!(target, LocatedChain::Local(_))
             || Path::new(SERVICE_DIRECTORY).exists()
-            || Home::new(chain.registry.local.home.as_deref()).is_ok_and(|home| home.is_marked());
+            || ChainHome::new(chain.registry.local.home.as_deref())
+                .is_ok_and(|home| home.is_marked());
 
         (!has_own_registry && !names_chain(chain, sources)).then(|| Self::of_local_node(sources))
     }
 
-    fn of_local_node(sources: &Sources) -> Self {
+    fn of_local_node(sources: &SettingSources) -> Self {
         Self {
-            nodes: vec![local_node_url(sources)],
-            gateway: None,
+            node_urls: vec![local_node_url(sources)],
+            gateway_url: None,
         }
     }
 
@@ -87,11 +90,11 @@ impl OwnEndpoints {
     pub(crate) async fn ask(
         &self,
         chain: &ChainArgs,
-        sources: &Sources,
+        sources: &SettingSources,
         timeout: Duration,
     ) -> anyhow::Result<MemberSurvey> {
         let of_gateway = async {
-            match &self.gateway {
+            match &self.gateway_url {
                 Some(url) => ask_gateway(url, sources, timeout).await.map(Some),
                 None => Ok(None),
             }
@@ -117,10 +120,10 @@ impl OwnEndpoints {
     async fn ask_nodes(
         &self,
         chain: &ChainArgs,
-        sources: &Sources,
+        sources: &SettingSources,
         timeout: Duration,
     ) -> anyhow::Result<Vec<NodeAnswer>> {
-        let Some(first) = self.nodes.first() else {
+        let Some(first) = self.node_urls.first() else {
             return Ok(Vec::new());
         };
 
@@ -133,9 +136,9 @@ impl OwnEndpoints {
             read_plain_token(&file).with_context(|| format!("--read-token-file {}", file.display()))
         });
 
-        let trust = rpc_trust(&Target::Url { url: first.clone() }, sources);
-        let http = client_of(trust, token.transpose()?.as_ref(), timeout)?;
-        let answers = self.nodes.iter().map(async |url| {
+        let trust = rpc_trust(&LocatedChain::Url { url: first.clone() }, sources);
+        let http = client_with_token(trust, token.transpose()?.as_ref(), timeout)?;
+        let answers = self.node_urls.iter().map(async |url| {
             let status = ask_node(&http, url).await;
             answer(url, status)
         });
@@ -144,22 +147,22 @@ impl OwnEndpoints {
 }
 
 /// Returns the value of a setting, or `None` if it is unset or empty.
-fn setting(sources: &Sources, role: Role, name: &str) -> Option<String> {
+fn setting(sources: &SettingSources, role: Role, name: &str) -> Option<String> {
     let text = sources.get(role, name)?.text;
     (!text.is_empty()).then_some(text)
 }
 
 /// Returns whether the settings are those that the playbooks put on a member's machine.
-fn is_on_member_machine(sources: &Sources) -> bool {
+fn is_on_member_machine(sources: &SettingSources) -> bool {
     sources
-        .config
+        .config_file
         .as_ref()
         .is_some_and(|file| file.path.starts_with(PLAYBOOK_SITE))
 }
 
 /// Returns whether the user has named a registry or a local chain. A node's `REGISTRY_URL`
 /// setting does not count.
-fn names_chain(chain: &ChainArgs, sources: &Sources) -> bool {
+fn names_chain(chain: &ChainArgs, sources: &SettingSources) -> bool {
     chain.registry.local.docker
         || chain.data_dir.is_some()
         || is_flag(sources, "AXOLOTL_HOME")
@@ -167,9 +170,9 @@ fn names_chain(chain: &ChainArgs, sources: &Sources) -> bool {
         || setting(sources, Role::Client, "AXOLOTL_REGISTRY").is_some()
 }
 
-fn local_node_url(sources: &Sources) -> String {
+fn local_node_url(sources: &SettingSources) -> String {
     let address = setting(sources, Role::Node, "BIND_ADDR").and_then(|text| text.parse().ok());
-    let host = address.map_or(IpAddr::from(Ipv4Addr::LOCALHOST), asked_at);
+    let host = address.map_or(IpAddr::from(Ipv4Addr::LOCALHOST), connect_address);
     let port = setting(sources, Role::Node, "HTTP_PORT").and_then(|text| text.trim().parse().ok());
 
     let address = SocketAddr::new(host, port.unwrap_or(DEFAULT_HTTP_PORT));
@@ -186,7 +189,7 @@ fn answer(url: &str, status: anyhow::Result<NodeSelfStatus>) -> NodeAnswer {
 
 async fn ask_node(http: &Client, url: &str) -> anyhow::Result<NodeSelfStatus> {
     let request = http.get(format!("{}/status", url.trim_end_matches('/')));
-    let unreachable = |error: reqwest::Error| anyhow!(cause(&error.without_url()));
+    let unreachable = |error: reqwest::Error| anyhow!(describe_error(&error.without_url()));
     let response = request.send().await.map_err(unreachable)?;
     let code = response.status();
     let body = read_body(response, MAX_STATUS_BYTES).await;
@@ -206,10 +209,10 @@ async fn ask_node(http: &Client, url: &str) -> anyhow::Result<NodeSelfStatus> {
 /// Probes a gateway, and asks it for the status of one of its nodes.
 async fn ask_gateway(
     url: &str,
-    sources: &Sources,
+    sources: &SettingSources,
     timeout: Duration,
 ) -> anyhow::Result<(GatewayStatus, NodeAnswer)> {
-    let target = Target::Url {
+    let target = LocatedChain::Url {
         url: url.to_owned(),
     };
     let trust = rpc_trust(&target, sources);

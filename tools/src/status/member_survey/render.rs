@@ -130,7 +130,7 @@ fn registry_lines(registry: &RegistryView) -> Vec<String> {
             .state_explanation
             .as_ref()
             .map_or(String::new(), |detail| format!(" ({detail})"));
-        let role = status::role(node.role);
+        let role = status::role_name(node.role);
         let state = status::state_name(node.state);
         lines.push(format!("  {}: {role}, {state}{detail}", node.node_id));
     }

@@ -51,7 +51,7 @@ fn a_node_that_does_not_answer_fails_the_check_beside_a_healthy_one() {
 }
 
 #[test]
-fn a_node_of_0_6_is_judged_by_its_status_and_its_blind_spots_are_named() {
+fn a_version_0_6_node_is_checked_by_its_status_with_a_note_on_what_it_does_not_report() {
     let healthy = survey([node(1, &json!({}))]);
     assert_eq!(healthy.conditions(), []);
     assert!(render(&healthy, UNIX_EPOCH, false).contains("0.6.0 does not report spares"));

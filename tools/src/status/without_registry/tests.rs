@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn the_gateway_beside_each_replica_is_asked() {
+fn gateway_urls_are_derived_for_the_host_of_each_registry_replica() {
     let replicas = "https://m1:9443,https://m2:9443, https://[::3]:9443";
     assert_eq!(
         gateway_urls("https://m1:8545", replicas),

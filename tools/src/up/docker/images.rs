@@ -72,7 +72,7 @@ pub(super) fn build_targets(tag: &str, targets: &[&str]) -> anyhow::Result<Vec<(
         if !is_current {
             let context = match &context {
                 Some(context) => context,
-                None => context.insert(BuildContext::new().context("preparing the images")?),
+                None => context.insert(DockerBuildContext::new().context("preparing the images")?),
             };
             let mut command = Command::new("docker");
             command.args(["build", "--quiet", "--target", target, "--tag", &image]);
@@ -88,9 +88,9 @@ pub(super) fn build_targets(tag: &str, targets: &[&str]) -> anyhow::Result<Vec<(
 }
 
 /// A temporary directory with the Dockerfile and the image's files.
-struct BuildContext(PathBuf);
+struct DockerBuildContext(PathBuf);
 
-impl BuildContext {
+impl DockerBuildContext {
     fn new() -> anyhow::Result<Self> {
         let name = format!("axolotl-images-{}", hex::encode(random_bytes::<8>()));
         let path = std::env::temp_dir().join(name);
@@ -120,7 +120,7 @@ impl BuildContext {
     }
 }
 
-impl Drop for BuildContext {
+impl Drop for DockerBuildContext {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.0);
     }

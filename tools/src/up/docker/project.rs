@@ -9,9 +9,9 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
-use axolotl_client::output::{self, Usage};
+use axolotl_client::output::{self, UsageError};
 use axolotl_service::user_file;
-use axolotl_settings::{Role, Sources, marks::Foreign};
+use axolotl_settings::{Role, SettingSources, marks::ForeignVariableMark};
 use rustix::fs::{FlockOperation, flock};
 
 use super::installation;
@@ -24,7 +24,7 @@ use crate::{
             network,
         },
     },
-    settings::Settings,
+    settings::ProcessSettings,
 };
 
 const COMPOSE_FILE: &str = include_str!("../../../../docker-compose.registry.yml");
@@ -33,21 +33,21 @@ pub(super) const NODE_SERVICES: usize = 4;
 
 /// The names of a chain's network, containers and volumes in Docker. Holds a lock that makes other
 /// starts and stops of the chain wait.
-pub(super) struct Project {
-    pub(super) network: String,
-    prefix: String,
+pub(super) struct LockedComposeProject {
+    pub(super) network_name: String,
+    name_prefix: String,
     _lock: File,
 }
 
-impl Project {
+impl LockedComposeProject {
     /// Takes the chain's lock, waiting for any other start or stop to finish.
-    pub(super) fn lock(sources: &Sources) -> anyhow::Result<Self> {
+    pub(super) fn lock(sources: &SettingSources) -> anyhow::Result<Self> {
         client::check_engine()?;
         let given = |role, name| sources.get(role, name).map(|value| value.text);
         let network = network(sources);
         ensure!(
             !network.contains('/'),
-            Usage(format!("DOCKER_NETWORK={network}: expected a name"))
+            UsageError(format!("DOCKER_NETWORK={network}: expected a name"))
         );
 
         let path = std::env::temp_dir().join(format!("axolotl-{network}.lock"));
@@ -65,20 +65,20 @@ impl Project {
         }
 
         Ok(Self {
-            network,
-            prefix: given(Role::Launcher, "AXOLOTL_PREFIX").unwrap_or_default(),
+            network_name: network,
+            name_prefix: given(Role::Launcher, "AXOLOTL_PREFIX").unwrap_or_default(),
             _lock: lock,
         })
     }
 
     /// Returns the name of a service's container.
     pub(super) fn container(&self, service: &str) -> String {
-        format!("{}{service}", self.prefix)
+        format!("{}{service}", self.name_prefix)
     }
 
     /// Returns the names of the chain's containers that match the `docker ps` filters.
     pub(super) fn containers(&self, filters: &[&str]) -> anyhow::Result<Vec<String>> {
-        let network = format!("label={NETWORK}={}", self.network);
+        let network = format!("label={NETWORK}={}", self.network_name);
         let mut arguments = vec![
             "ps",
             "--all",
@@ -107,7 +107,7 @@ impl Project {
             "ls",
             "--quiet",
             "--filter",
-            &format!("label={NETWORK}={}", self.network),
+            &format!("label={NETWORK}={}", self.network_name),
         ])?;
 
         let nodes = (1..=NODE_SERVICES).map(|number| format!("node{number}_data"));
@@ -131,7 +131,7 @@ impl Project {
 
     /// Returns the volumes that registries of the chain created for nodes.
     pub(super) fn labelled_node_volumes(&self) -> anyhow::Result<Vec<String>> {
-        let network = format!("--filter=label={NETWORK}={}", self.network);
+        let network = format!("--filter=label={NETWORK}={}", self.network_name);
         list(&[
             "volume",
             "ls",
@@ -153,7 +153,7 @@ impl Project {
 
     /// Returns the full name of a volume of the Compose file.
     pub(super) fn volume(&self, name: &str) -> String {
-        format!("axolotl_{}{name}", self.prefix)
+        format!("axolotl_{}{name}", self.name_prefix)
     }
 
     /// Returns whether the chain exists, which is the case if the registry's volume does.
@@ -170,7 +170,7 @@ impl Project {
             .context("the port is not published")?
             .parse()?;
         Ok((
-            axolotl_client::options::asked_at(address.ip()),
+            axolotl_client::options::connect_address(address.ip()),
             address.port(),
         )
             .into())
@@ -178,18 +178,18 @@ impl Project {
 }
 
 /// Runs Compose on a chain's Compose file.
-pub(super) struct Compose {
+pub(super) struct ComposeRunner {
     /// The program, and the arguments that select the project and the file.
     base_command: Vec<String>,
     env_file: PathBuf,
 }
 
-impl Compose {
+impl ComposeRunner {
     /// Finds Compose, and writes the built-in file unless another one was named.
     pub(super) fn new(
         site: &SiteArgs,
-        project: &Project,
-        sources: &Sources,
+        project: &LockedComposeProject,
+        sources: &SettingSources,
     ) -> anyhow::Result<Self> {
         let program = installation::compose()?;
         let mut base_command: Vec<String> = program.split(' ').map(str::to_owned).collect();
@@ -203,7 +203,7 @@ impl Compose {
                 fs::write(&file, COMPOSE_FILE).with_context(|| file.display().to_string())?;
                 let name = sources.get(Role::Launcher, "COMPOSE_PROJECT_NAME");
                 let name = name.map_or_else(
-                    || project.network.to_lowercase().replace('.', "-"),
+                    || project.network_name.to_lowercase().replace('.', "-"),
                     |name| name.text,
                 );
                 base_command.extend(["-p".to_owned(), name]);
@@ -232,7 +232,7 @@ impl Compose {
     /// `compose up` may precede the names.
     pub(super) fn up(
         &self,
-        settings: &Settings,
+        settings: &ProcessSettings,
         variables: &BTreeMap<String, String>,
         services: &[String],
     ) -> anyhow::Result<()> {
@@ -241,8 +241,13 @@ impl Compose {
         // Remove inherited settings, so that only `variables` reach the Compose file.
         let names = Role::SERVICES
             .into_iter()
-            .flat_map(|role| settings.sources.catalogue.of(role));
-        for (name, _) in names.filter(|(name, _)| !settings.sources.catalogue.is::<Foreign>(name)) {
+            .flat_map(|role| settings.sources.catalogue.settings_of(role));
+        for (name, _) in names.filter(|(name, _)| {
+            !settings
+                .sources
+                .catalogue
+                .has_mark::<ForeignVariableMark>(name)
+        }) {
             command.env_remove(name);
         }
         command.env_remove("AXOLOTL_CONFIG").envs(variables);

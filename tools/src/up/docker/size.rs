@@ -6,26 +6,30 @@ use axolotl_chain::HeldBlocks;
 use axolotl_common::{NodeId, membership::RecordKind};
 use axolotl_registry::store::{self, Store};
 use axolotl_registry_core::stored::{StoreContents, StoreWrite, StoredValidatorTarget};
-use axolotl_settings::{Role, SettingsFile, Sources};
+use axolotl_settings::{Role, SettingSources, SettingsFile};
 
-use super::project::{Compose, NODE_SERVICES};
+use super::project::{ComposeRunner, NODE_SERVICES};
 use crate::{
     local::SiteArgs,
     snapshot::restart::read_chain,
-    up::{Startup, keys::node_password, staging::Staging},
+    up::{StartupOptions, keys::node_password, staging::StagingDir},
 };
 
 const GENESIS_NODES: &str = "GENESIS_NODES";
 
 /// Records how many node services a staged chain uses, and how many validators the registry is to
 /// grow it back to. Safe to repeat.
-pub(super) fn record(staging: &Staging, args: &Startup, compose: &Compose) -> anyhow::Result<()> {
-    let is_given = |name: &str| args.plan.text(Role::Registry, name).is_some();
-    if is_given(GENESIS_NODES) && !staging.record().exists() {
+pub(super) fn record(
+    staging: &StagingDir,
+    args: &StartupOptions,
+    compose: &ComposeRunner,
+) -> anyhow::Result<()> {
+    let is_given = |name: &str| args.role_settings.text(Role::Registry, name).is_some();
+    if is_given(GENESIS_NODES) && !staging.record_path().exists() {
         return Ok(());
     }
 
-    let mut store = Store::open(&store::directory(&staging.registry()))?;
+    let mut store = Store::open(&store::directory(&staging.registry_dir()))?;
     let stored = store.load()?;
     let nodes = initial_validator_count(&stored)?.min(NODE_SERVICES);
     if nodes != NODE_SERVICES || is_given(GENESIS_NODES) {
@@ -36,9 +40,10 @@ pub(super) fn record(staging: &Staging, args: &Startup, compose: &Compose) -> an
     }
 
     // The lost chain may have had more validators than the Compose file has node services.
-    let has_target =
-        args.nodes.is_some() || stored.validator_target.is_some() || is_given("TARGET_NODES");
-    let first_node_dir = staging.node(&NodeId::numbered(1));
+    let has_target = args.validator_count.is_some()
+        || stored.validator_target.is_some()
+        || is_given("TARGET_NODES");
+    let first_node_dir = staging.node_dir(&NodeId::numbered(1));
     if nodes == NODE_SERVICES && !has_target && first_node_dir.exists() {
         // No block carries the restart's record yet, so the chain still ends with the validators
         // that were lost.
@@ -72,7 +77,7 @@ fn initial_validator_count(stored: &StoreContents) -> anyhow::Result<usize> {
 }
 
 /// Adds the settings that [`record`] wrote to `sources`, which were read before it ran.
-pub(super) fn recall(site: &SiteArgs, sources: &mut Sources) -> anyhow::Result<()> {
+pub(super) fn recall(site: &SiteArgs, sources: &mut SettingSources) -> anyhow::Result<()> {
     let file = site.env_file()?;
     if !file.exists() {
         return Ok(());
@@ -81,7 +86,7 @@ pub(super) fn recall(site: &SiteArgs, sources: &mut Sources) -> anyhow::Result<(
     let last_entry = SettingsFile::read(&file)?
         .entries
         .into_iter()
-        .rfind(|entry| entry.name == GENESIS_NODES && !entry.value.is_empty());
+        .rfind(|entry| entry.variable_name == GENESIS_NODES && !entry.value.is_empty());
     if let Some(entry) = last_entry {
         if entry.value == "1" {
             sources.set("MIN_NODES", "1".to_owned());

@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::{Context, bail, ensure};
 use axolotl_client::{
-    output::{self, Usage},
+    output::{self, UsageError},
     registry::RegistryClient,
 };
 use axolotl_common::registry_api::StatusResponse;
@@ -17,12 +17,12 @@ use axolotl_files::create_private_dir;
 use axolotl_genesis::{read_served, read_template};
 use axolotl_registry_core::features::health::conditions::has_target_nodes;
 use axolotl_service::{backup_url::BackupUrl, http_url};
-use axolotl_settings::{Plan, Role, Source, marks::Security};
+use axolotl_settings::{Role, SettingSource, SettingsPlan, marks::SecurityMark};
 use tokio::time::sleep;
 
 use super::{
     images, installation,
-    project::{Compose, NODE_SERVICES, Project},
+    project::{ComposeRunner, LockedComposeProject, NODE_SERVICES},
     size, survivors,
 };
 use crate::{
@@ -31,14 +31,14 @@ use crate::{
         client::{self, docker, log_tail},
         running,
     },
-    settings::{Settings, report},
+    settings::{ProcessSettings, report},
     status::gateway::GatewayStatus,
     up::{
-        Startup,
-        chain::Chain,
+        StartupOptions,
+        chain::ReadyChain,
         check,
         ready::{await_archiver, needs_take_over, problems_of, progress},
-        staging::Staging,
+        staging::StagingDir,
         template,
     },
 };
@@ -49,37 +49,40 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns whether Docker holds the data of this chain.
-pub(in crate::up) fn has_chain(sources: &axolotl_settings::Sources) -> anyhow::Result<bool> {
-    Ok(Project::lock(sources)?.chain_exists())
+pub(in crate::up) fn has_chain(sources: &axolotl_settings::SettingSources) -> anyhow::Result<bool> {
+    Ok(LockedComposeProject::lock(sources)?.chain_exists())
 }
 
 /// Starts the chain unless it runs, and prints how to reach it.
-pub(in crate::up) async fn run(args: &Startup, settings: &Settings) -> anyhow::Result<()> {
+pub(in crate::up) async fn run(
+    args: &StartupOptions,
+    settings: &ProcessSettings,
+) -> anyhow::Result<()> {
     let started_at = Instant::now();
     let mut plan = if args.is_restore() {
         restored_plan(args, settings.clone())?
     } else {
-        args.plan.clone()
+        args.role_settings.clone()
     };
     let catalogue = &settings.sources.catalogue;
     let mut variables = plan.flatten();
     report(
         &plan.findings,
-        check::faults(settings, &args.site, &plan, args.nodes)?,
+        check::faults(settings, &args.site, &plan, args.validator_count)?,
     )?;
 
-    let project = Project::lock(&settings.sources)?;
-    let compose = Compose::new(&args.site, &project, &settings.sources)?;
+    let project = LockedComposeProject::lock(&settings.sources)?;
+    let compose = ComposeRunner::new(&args.site, &project, &settings.sources)?;
     let is_running = project.runs("registry")? && project.runs("gateway")?;
     let chain_exists = project.chain_exists();
-    Staging::of(&args.site)?.check_absent(chain_exists)?;
+    StagingDir::of(&args.site)?.check_absent(chain_exists)?;
 
     match args.template() {
         // Only parse the template. It is compared below, once the registry serves the genesis.
         Some(file) if chain_exists => drop(read_template(file)?),
         file => template::check(args, file, None)?,
     }
-    if let Some(spares) = args.spares {
+    if let Some(spares) = args.spare_count {
         compose.save_variable("SPARE_NODES", &spares.to_string())?;
     }
 
@@ -87,7 +90,7 @@ pub(in crate::up) async fn run(args: &Startup, settings: &Settings) -> anyhow::R
         args.site.remember(&settings.sources)?;
         args.site.track_protection(&plan)?;
         args.site
-            .remember_ports(&project.network, args.port, args.registry_port)?;
+            .remember_ports(&project.network_name, args.gateway_port, args.registry_port)?;
 
         let services = prepare(args, &project, &compose, chain_exists, &mut variables)?;
         args.note(&format!(
@@ -113,7 +116,7 @@ pub(in crate::up) async fn run(args: &Startup, settings: &Settings) -> anyhow::R
         args.site.remember(&settings.sources)?;
     }
 
-    let registry = await_registry(&project, args.timeout).await?;
+    let registry = await_registry(&project, args.startup_timeout).await?;
     if args.is_restore() && is_running {
         survivors::start(&project, &compose, &registry, settings, variables).await?;
     }
@@ -137,7 +140,7 @@ pub(in crate::up) async fn run(args: &Startup, settings: &Settings) -> anyhow::R
             && plan
                 .of(Role::Node)
                 .keys()
-                .any(|name| catalogue.is::<Security>(name));
+                .any(|name| catalogue.has_mark::<SecurityMark>(name));
         ensure!(
             !is_unprotected,
             "{}\nRun `axolotl down --docker`, then this command again.",
@@ -146,19 +149,19 @@ pub(in crate::up) async fn run(args: &Startup, settings: &Settings) -> anyhow::R
         output::note(&format!("warning: {}", warning.message));
     }
 
-    let chain = Chain {
+    let chain = ReadyChain {
         gateway_url: gateway.url,
         registry_url: registry.urls().reveal(),
         status,
         has_started_anything: !is_running,
-        startup_time: started_at.elapsed(),
+        startup_duration: started_at.elapsed(),
     };
     await_archiver(&registry, &chain.status).await;
     chain.print(
         args,
         &format!(
             "Containers  docker ps --filter label={NETWORK}={}",
-            project.network
+            project.network_name
         ),
     )?;
 
@@ -171,12 +174,15 @@ pub(in crate::up) async fn run(args: &Startup, settings: &Settings) -> anyhow::R
 }
 
 /// Returns the settings of each role for a chain that a restore has just put in place.
-fn restored_plan(args: &Startup, mut settings: Settings) -> anyhow::Result<Plan> {
+fn restored_plan(
+    args: &StartupOptions,
+    mut settings: ProcessSettings,
+) -> anyhow::Result<SettingsPlan> {
     size::recall(&args.site, &mut settings.sources)?;
 
     // Compose cannot mount a template that was lost with the site, and an existing chain does not
     // need its template.
-    let template = args.plan.text(Role::Registry, check::TEMPLATE);
+    let template = args.role_settings.text(Role::Registry, check::TEMPLATE);
     if template.is_some_and(|file| !Path::new(file).exists()) {
         settings.sources.set(check::TEMPLATE, String::new());
     }
@@ -210,7 +216,7 @@ fn mount_history(variables: &mut BTreeMap<String, String>) {
 /// Returns the planned value of a role's setting if the running chain has that value too. `wanted`
 /// and `running` are the Compose file's variables, as planned and as the containers have them.
 fn running_value(
-    plan: &Plan,
+    plan: &SettingsPlan,
     wanted: &BTreeMap<String, String>,
     running: &BTreeMap<String, String>,
     role: Role,
@@ -218,7 +224,7 @@ fn running_value(
 ) -> Option<String> {
     let value = plan.of(role).get(name)?;
     let variable = match &value.source {
-        Source::Implied(origin) => origin,
+        SettingSource::Implied(origin) => origin,
         _ if wanted.get(name) == Some(&value.text) => name,
         _ => "NODE_ENV",
     };
@@ -230,16 +236,16 @@ fn running_value(
 
 /// Checks the ports, completes `variables`, and provides the images. Returns the services to start.
 fn prepare(
-    args: &Startup,
-    project: &Project,
-    compose: &Compose,
+    args: &StartupOptions,
+    project: &LockedComposeProject,
+    compose: &ComposeRunner,
     chain_exists: bool,
     variables: &mut BTreeMap<String, String>,
 ) -> anyhow::Result<Vec<String>> {
     let configured_nodes = variables
         .get("GENESIS_NODES")
         .and_then(|text| text.parse().ok());
-    let requested_nodes = args.nodes.map(usize::from);
+    let requested_nodes = args.validator_count.map(usize::from);
     let nodes = requested_nodes
         .filter(|_| !chain_exists)
         .or(configured_nodes)
@@ -250,14 +256,14 @@ fn prepare(
     );
     ensure!(
         nodes <= NODE_SERVICES,
-        Usage(format!(
+        UsageError(format!(
             "--docker starts at most {NODE_SERVICES} validators; then run `axolotl scale {nodes}`"
         ))
     );
 
     for (service, port, setting) in [
         ("registry", args.registry_port, "REGISTRY_PORT"),
-        ("gateway", args.port, "GATEWAY_PORT"),
+        ("gateway", args.gateway_port, "GATEWAY_PORT"),
     ] {
         ensure!(
             project.runs(service)? || TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok(),
@@ -311,7 +317,10 @@ fn prepare(
 
 /// Returns a client of the registry once the registry has created its admin token. Even reads may
 /// need a token.
-async fn await_registry(project: &Project, timeout: Duration) -> anyhow::Result<RegistryClient> {
+async fn await_registry(
+    project: &LockedComposeProject,
+    timeout: Duration,
+) -> anyhow::Result<RegistryClient> {
     let container = project.container("registry");
     let deadline = Instant::now() + timeout;
 
@@ -328,7 +337,7 @@ async fn await_registry(project: &Project, timeout: Duration) -> anyhow::Result<
     }
 }
 
-fn check_running(project: &Project) -> anyhow::Result<()> {
+fn check_running(project: &LockedComposeProject) -> anyhow::Result<()> {
     let running = project.containers(&["status=running"])?;
     for container in ["registry", "gateway"].map(|service| project.container(service)) {
         ensure!(
@@ -342,11 +351,11 @@ fn check_running(project: &Project) -> anyhow::Result<()> {
 
 /// Waits until the chain takes transactions. Returns the status of the registry and the gateway.
 async fn await_ready(
-    args: &Startup,
-    project: &Project,
+    args: &StartupOptions,
+    project: &LockedComposeProject,
     registry: &RegistryClient,
 ) -> anyhow::Result<(StatusResponse, GatewayStatus)> {
-    let deadline = Instant::now() + args.timeout;
+    let deadline = Instant::now() + args.startup_timeout;
     let gateway_address = project.published("gateway", 8545)?;
     let mut last_progress = String::new();
 
@@ -387,7 +396,7 @@ async fn await_ready(
             Instant::now() < deadline,
             "not ready after {}:\n  {}\n{}\nThe containers keep running. Run this command again to keep waiting, or `axolotl \
              down --docker` to stop them.",
-            humantime::format_duration(args.timeout),
+            humantime::format_duration(args.startup_timeout),
             problems.join("\n  "),
             log_tail(&project.container("registry"))
         );

@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use axolotl_client::output;
-use axolotl_files::{At, remove_if_there};
-use axolotl_settings::Sources;
+use axolotl_files::{At, remove_if_exists};
+use axolotl_settings::SettingSources;
 use tokio::time::sleep;
 
-use super::project::Project;
+use super::project::LockedComposeProject;
 use crate::local::{
     SiteArgs,
     docker::{
@@ -27,11 +27,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Removes the chain's containers, and with `wipe` its volumes.
 pub(in crate::up) async fn run(
     site: &SiteArgs,
-    sources: &Sources,
+    sources: &SettingSources,
     wipe: bool,
 ) -> anyhow::Result<()> {
-    let project = Project::lock(sources)?;
-    let network = &project.network;
+    let project = LockedComposeProject::lock(sources)?;
+    let network = &project.network_name;
     let containers = all_containers(&project)?;
     let volumes = project.volumes()?;
 
@@ -57,7 +57,7 @@ pub(in crate::up) async fn run(
             .into_iter()
             .chain([PORTS, "docker-compose.yml", PIPED_TEMPLATE])
         {
-            remove_if_there(&directory.join(name))?;
+            remove_if_exists(&directory.join(name))?;
         }
         for name in [STAGING, SUPERSEDED, WORK, RESTORED] {
             let path = directory.join(name);
@@ -78,9 +78,9 @@ pub(in crate::up) async fn run(
 }
 
 /// Returns the chain's containers, including that of the `settings` service.
-fn all_containers(project: &Project) -> anyhow::Result<Vec<String>> {
+fn all_containers(project: &LockedComposeProject) -> anyhow::Result<Vec<String>> {
     let mut containers = project.containers(&[])?;
-    let settings = format!("label=org.axolotl.settings-of={}", project.network);
+    let settings = format!("label=org.axolotl.settings-of={}", project.network_name);
     containers.extend(list(&[
         "ps",
         "--all",
@@ -93,7 +93,7 @@ fn all_containers(project: &Project) -> anyhow::Result<Vec<String>> {
 }
 
 /// Removes the chain's containers. The registry goes first, since it would replace the others.
-pub(super) fn remove_containers(project: &Project) -> anyhow::Result<()> {
+pub(super) fn remove_containers(project: &LockedComposeProject) -> anyhow::Result<()> {
     if project.runs("registry")? {
         docker(&["rm", "--force", &project.container("registry")])?;
     }
@@ -101,7 +101,7 @@ pub(super) fn remove_containers(project: &Project) -> anyhow::Result<()> {
 }
 
 /// Stops the nodes through the registry, which would otherwise replace them.
-pub(super) async fn shut_down(project: &Project) -> anyhow::Result<()> {
+pub(super) async fn shut_down(project: &LockedComposeProject) -> anyhow::Result<()> {
     let running_nodes = || project.containers(&["label=org.axolotl.node", "status=running"]);
     let registry = project.container("registry");
 
@@ -124,7 +124,7 @@ pub(super) async fn shut_down(project: &Project) -> anyhow::Result<()> {
     each(&["stop", "-t", "8"], &running_nodes()?)
 }
 
-fn remove_volumes(project: &Project) -> anyhow::Result<()> {
+fn remove_volumes(project: &LockedComposeProject) -> anyhow::Result<()> {
     let volumes = project.volumes()?;
     check_unused(&volumes)?;
     each(&["volume", "rm"], &volumes)

@@ -8,16 +8,16 @@ use axolotl_common::registry_api::{NodeState, Role};
 use axolotl_settings::plan::nodes_inherit;
 use serde_json::json;
 
-use super::project::{Compose, NODE_SERVICES, Project};
-use crate::{local::docker::client, settings::Settings};
+use super::project::{ComposeRunner, LockedComposeProject, NODE_SERVICES};
+use crate::{local::docker::client, settings::ProcessSettings};
 
 /// Starts the validators that were stopped, or whose containers were removed. `variables` are the
 /// variables of the Compose file.
 pub(super) async fn start(
-    project: &Project,
-    compose: &Compose,
+    project: &LockedComposeProject,
+    compose: &ComposeRunner,
     registry: &RegistryClient,
-    settings: &Settings,
+    settings: &ProcessSettings,
     mut variables: BTreeMap<String, String>,
 ) -> anyhow::Result<()> {
     let status = registry.status().await?;

@@ -6,7 +6,7 @@ use std::{path::Path, process::Command};
 use anyhow::Context;
 use axolotl_files::create_private_dir;
 
-use super::{images, project::Project};
+use super::{images, project::LockedComposeProject};
 use crate::{
     local::docker::{
         NETWORK,
@@ -23,8 +23,8 @@ const AS_ROOT: [&str; 3] = ["--user=0:0", "--cap-add=CHOWN", "--cap-add=DAC_OVER
 
 /// Access to the volumes of a locked project, one at a time.
 pub(super) struct VolumeAccess {
-    container: String,
-    network: String,
+    helper_container_name: String,
+    network_name: String,
 }
 
 /// The name of a container that is removed on drop.
@@ -39,12 +39,15 @@ impl Drop for TemporaryContainer<'_> {
 
 impl VolumeAccess {
     /// Builds the image, and removes the container that a killed restore may have left.
-    pub(super) fn new(project: &Project) -> anyhow::Result<Self> {
+    pub(super) fn new(project: &LockedComposeProject) -> anyhow::Result<Self> {
         images::build_targets(IMAGE_TAG, &["node"])?;
-        let network = project.network.clone();
+        let network = project.network_name.clone();
         let container = format!("axolotl-{network}-restore");
         drop(TemporaryContainer(&container));
-        Ok(Self { container, network })
+        Ok(Self {
+            helper_container_name: container,
+            network_name: network,
+        })
     }
 
     /// Creates the container, and the volume if it is missing. The container has no node label, so
@@ -57,17 +60,22 @@ impl VolumeAccess {
     ) -> anyhow::Result<TemporaryContainer<'_>> {
         client::output(
             Command::new("docker")
-                .args(["create", "--name", &self.container, "--network=none"])
+                .args([
+                    "create",
+                    "--name",
+                    &self.helper_container_name,
+                    "--network=none",
+                ])
                 .args(["--read-only", "--no-healthcheck", "--cap-drop=ALL"])
                 .arg("--security-opt=no-new-privileges:true")
-                .arg(format!("--label={NETWORK}={}", self.network))
+                .arg(format!("--label={NETWORK}={}", self.network_name))
                 .arg(format!("--volume={volume}:/data"))
                 .args(docker_options)
                 .arg(format!("axolotl-node:{IMAGE_TAG}"))
                 .args(["snapshot", "volume", "/data"])
                 .args(program_flags),
         )?;
-        Ok(TemporaryContainer(&self.container))
+        Ok(TemporaryContainer(&self.helper_container_name))
     }
 
     /// Returns what a node's volume holds. A running node answers through its socket in the volume.

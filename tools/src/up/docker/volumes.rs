@@ -15,36 +15,36 @@ use anyhow::{Context, ensure};
 use axolotl_client::output;
 use axolotl_files::{At, sync_dir, write_atomic};
 use axolotl_registry::store;
-use axolotl_settings::Sources;
+use axolotl_settings::SettingSources;
 
 use super::{
-    project::{Compose, NODE_SERVICES, Project},
+    project::{ComposeRunner, LockedComposeProject, NODE_SERVICES},
     size, stop,
     volume_access::VolumeAccess,
 };
 use crate::{
     local::docker::client::{docker, list},
     snapshot::disk::DiskState,
-    up::{Startup, staging::Staging},
+    up::{StartupOptions, staging::StagingDir},
 };
 
 /// The volumes of a chain, locked against other starts and stops.
-pub(crate) struct Volumes {
-    project: Project,
+pub(crate) struct LockedChainVolumes {
+    project: LockedComposeProject,
     access: VolumeAccess,
     /// The volume of each disk that [`Self::disks`] found, by the name that it gave the disk.
     volume_by_disk: OnceLock<BTreeMap<String, String>>,
 }
 
-impl Volumes {
+impl LockedChainVolumes {
     /// The most validators that a restart begins with. The registry adds the others afterwards.
     pub(crate) const MAX_VALIDATORS: usize = NODE_SERVICES;
 
-    pub(crate) fn open(args: &Startup, sources: &Sources) -> anyhow::Result<Self> {
-        let project = Project::lock(sources)?;
+    pub(crate) fn open(args: &StartupOptions, sources: &SettingSources) -> anyhow::Result<Self> {
+        let project = LockedComposeProject::lock(sources)?;
         args.note(&format!(
             "Reading the volumes of the network {} …",
-            project.network
+            project.network_name
         ));
         Ok(Self {
             access: VolumeAccess::new(&project)?,
@@ -77,7 +77,7 @@ impl Volumes {
     }
 
     /// Copies the data of a stopped node from [`Self::disks`] into `work`.
-    pub(crate) fn disk(&self, label: &str, work: &Path) -> anyhow::Result<PathBuf> {
+    pub(crate) fn copy_disk(&self, label: &str, work: &Path) -> anyhow::Result<PathBuf> {
         let volume = self.volume_by_disk.get().and_then(|all| all.get(label));
         let volume = volume.with_context(|| format!("{label} has no volume"))?;
         ensure!(
@@ -92,7 +92,7 @@ impl Volumes {
 
     /// Copies the registry's data and settings into `work`, laid out as for a registry that runs as
     /// a process. Returns `None` if there is no store.
-    pub(crate) fn registry(&self, work: &Path) -> anyhow::Result<Option<PathBuf>> {
+    pub(crate) fn copy_registry(&self, work: &Path) -> anyhow::Result<Option<PathBuf>> {
         let existing_volumes = self.project.volumes()?;
         let copy = work.join("registry-volume");
 
@@ -116,16 +116,16 @@ impl Volumes {
     /// Replaces the volumes with the staged data, the registry's volume last. Safe to repeat.
     pub(crate) fn publish(
         &self,
-        staging: &Staging,
-        args: &Startup,
-        sources: &Sources,
+        staging: &StagingDir,
+        args: &StartupOptions,
+        sources: &SettingSources,
     ) -> anyhow::Result<()> {
-        if staging.registry().exists() {
+        if staging.registry_dir().exists() {
             self.claim(staging)?;
             size::record(
                 staging,
                 args,
-                &Compose::new(&args.site, &self.project, sources)?,
+                &ComposeRunner::new(&args.site, &self.project, sources)?,
             )?;
             self.replace(staging, args)
                 .context("the restore is unfinished; remove the cause, and repeat this command")?;
@@ -134,21 +134,21 @@ impl Volumes {
     }
 
     /// Ties the staged data to this chain, since chains on several networks may share a home.
-    fn claim(&self, staging: &Staging) -> anyhow::Result<()> {
+    fn claim(&self, staging: &StagingDir) -> anyhow::Result<()> {
         let file = staging.path().join("network");
         if !file.exists() {
-            write_atomic(&file, self.project.network.as_bytes())?;
+            write_atomic(&file, self.project.network_name.as_bytes())?;
         }
         let network = fs::read_to_string(&file).at("read", &file)?;
         ensure!(
-            network == self.project.network,
+            network == self.project.network_name,
             "{} holds an unfinished restore of another chain; finish it with DOCKER_NETWORK={network}",
             staging.path().display()
         );
         Ok(())
     }
 
-    fn replace(&self, staging: &Staging, args: &Startup) -> anyhow::Result<()> {
+    fn replace(&self, staging: &StagingDir, args: &StartupOptions) -> anyhow::Result<()> {
         let project = &self.project;
         // Somebody may have run Compose since an earlier attempt was interrupted.
         stop::remove_containers(project)?;
@@ -158,11 +158,11 @@ impl Volumes {
         to_supersede.retain(|volume| *volume == registry);
         let mut to_fill = Vec::new();
 
-        if let Some(signed) = staging.restart()? {
+        if let Some(signed) = staging.staged_restart_record()? {
             // Supersede every node's volume: the new registry would start any node that has one.
             to_supersede.extend(project.node_volumes()?);
             for node in signed.record.members.iter().map(|member| &member.node_id) {
-                let staged = staging.node(node);
+                let staged = staging.node_dir(node);
                 let volume = project.volume(&format!("{node}_data"));
                 if staged.exists() {
                     to_fill.push((staged, volume));
@@ -172,7 +172,7 @@ impl Volumes {
                 }
             }
         }
-        to_fill.push((staging.registry(), registry));
+        to_fill.push((staging.registry_dir(), registry));
 
         self.supersede(&to_supersede, staging)?;
         for (staged, volume) in to_fill {
@@ -185,13 +185,13 @@ impl Volumes {
     }
 
     /// Copies each volume durably into `superseded/`, and then removes the volume.
-    fn supersede(&self, volumes: &[String], staging: &Staging) -> anyhow::Result<()> {
+    fn supersede(&self, volumes: &[String], staging: &StagingDir) -> anyhow::Result<()> {
         if volumes.is_empty() {
             return Ok(());
         }
         stop::check_unused(volumes)?;
 
-        let directory = staging.superseded()?;
+        let directory = staging.create_superseded_dir()?;
         output::note(&format!(
             "The old data is kept in {}; never start it again.",
             directory.display()

@@ -1,7 +1,7 @@
-use super::{Probe::*, *};
+use super::{LivenessProbeOutcome::*, *};
 
 #[test]
-fn only_consecutive_failures_make_a_hang() {
+fn a_process_counts_as_hung_only_after_enough_consecutive_failed_probes() {
     for (probes, is_hung) in [
         (&[(TimedOut, 9)][..], false),
         (&[(TimedOut, 10)], true),
@@ -9,7 +9,7 @@ fn only_consecutive_failures_make_a_hang() {
         (&[(NotListening, 99)], false),
         (&[(NotListening, 100)], true),
     ] {
-        let mut liveness = Liveness::default();
+        let mut liveness = ServiceLiveness::default();
         for &(probe, times) in probes {
             (0..times).for_each(|_| liveness.record(probe));
         }
@@ -21,7 +21,7 @@ fn only_consecutive_failures_make_a_hang() {
 
 #[test]
 fn a_crash_loop_backs_off_until_a_process_stays_up() {
-    let mut liveness = Liveness::default();
+    let mut liveness = ServiceLiveness::default();
     for delay_ms in [500, 1_000, 2_000, 4_000, 8_000, 15_000, 15_000] {
         liveness.record(Responded);
         assert_eq!(liveness.exited().as_millis(), delay_ms);

@@ -13,7 +13,10 @@ fn chunks(count: usize, bytes: usize) -> impl Stream<Item = Chunk> + Send + 'sta
     iter((0..count).map(move |_| Ok(vec![b'x'; bytes])))
 }
 
-async fn read(budget: &BodyBudget, body: impl Into<axum::body::Body>) -> Result<Body, BodyError> {
+async fn read(
+    budget: &BodyBudget,
+    body: impl Into<axum::body::Body>,
+) -> Result<BudgetedBody, BodyError> {
     let deadline = Instant::now() + DEADLINE;
     budget.read(&mut body.into(), 10_000, deadline, None).await
 }
@@ -38,7 +41,7 @@ async fn one_body_is_bounded_in_size_and_time() {
 }
 
 #[tokio::test]
-async fn all_bodies_share_a_budget() {
+async fn concurrent_request_bodies_share_one_memory_budget() {
     // The buffer may grow to twice the body, beyond the first KiB.
     let budget = BodyBudget::new(10 << 10, 1 << 10);
     let held = read(&budget, vec![0; 4 << 10]).await.unwrap();

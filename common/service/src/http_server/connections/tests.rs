@@ -6,11 +6,11 @@ const HERE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 const THERE: IpAddr = IpAddr::V6(std::net::Ipv6Addr::LOCALHOST);
 
 /// A table that reserves a quarter for trusted connections, and gives one address a quarter.
-fn table(total: usize) -> Arc<Connections> {
-    Connections::new(ConnectionLimits {
-        total,
-        anonymous: total - total / 4,
-        anonymous_per_address: total / 4,
+fn table(total: usize) -> Arc<ConnectionTable> {
+    ConnectionTable::new(ConnectionLimits {
+        max_total: total,
+        max_anonymous: total - total / 4,
+        max_anonymous_per_address: total / 4,
     })
 }
 
@@ -19,8 +19,8 @@ fn is_closed(place: &ConnectionPermit) -> bool {
 }
 
 #[test]
-fn idle_connections_make_room_and_busy_ones_stay() {
-    let table = Connections::new(ConnectionLimits::total(2));
+fn at_the_connection_limit_idle_connections_are_evicted_and_busy_ones_are_kept() {
+    let table = ConnectionTable::new(ConnectionLimits::total(2));
     let first = table.admit(HERE).unwrap();
     let second = table.admit(HERE).unwrap();
     let busy = first.connection().busy();
@@ -72,7 +72,7 @@ fn trusted_connections_are_evicted_last_and_never_while_busy() {
         place.connection.trust();
         places.push(place);
     }
-    let busy: Vec<Busy> = places[1..]
+    let busy: Vec<BusyConnectionGuard> = places[1..]
         .iter()
         .map(|place| place.connection.busy())
         .collect();
@@ -88,7 +88,7 @@ fn trusted_connections_are_evicted_last_and_never_while_busy() {
 fn the_connection_with_the_slowest_body_is_evicted() {
     let table = table(16);
     let places: Vec<ConnectionPermit> = (0..3).filter_map(|_| table.admit(THERE)).collect();
-    let bodies: Vec<ReadingBody> = places.iter().map(|p| p.connection.reading_body()).collect();
+    let bodies: Vec<BodyReadGuard> = places.iter().map(|p| p.connection.reading_body()).collect();
     let own = &places[0].connection;
     assert!(own.close_slowest_body());
     assert!(is_closed(&places[1]) && !is_closed(&places[0]) && !is_closed(&places[2]));
@@ -97,8 +97,8 @@ fn the_connection_with_the_slowest_body_is_evicted() {
 }
 
 #[test]
-fn busy_connections_of_one_address_shut_no_other_out() {
-    let table = Connections::new(ConnectionLimits::total(8));
+fn busy_connections_from_one_address_cannot_lock_out_another_address() {
+    let table = ConnectionTable::new(ConnectionLimits::total(8));
     let all_it_can = |address| {
         let busy = |place: ConnectionPermit| (place.connection.busy(), place);
         (0..20)

@@ -13,20 +13,20 @@ use tokio::{
     time::timeout,
 };
 
-use super::{CloseCode, ControlFrame, MessageReader, ReadError, control_frame};
+use super::{CloseCode, ControlFrame, MessageReader, WebSocketReadError, control_frame};
 
 /// Time for a client to read the close frame and to close its side of the connection.
 const CLOSING_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Why a connection ends.
 #[derive(Debug)]
-pub struct End {
+pub struct WebSocketCloseReason {
     /// `None` when the client is gone already.
     code: Option<CloseCode>,
     reason: String,
 }
 
-impl End {
+impl WebSocketCloseReason {
     /// Returns the end of a connection whose client is sent this code and reason.
     pub fn new(code: CloseCode, reason: impl Into<String>) -> Self {
         Self {
@@ -36,10 +36,10 @@ impl End {
     }
 }
 
-impl From<ReadError> for End {
-    fn from(error: ReadError) -> Self {
+impl From<WebSocketReadError> for WebSocketCloseReason {
+    fn from(error: WebSocketReadError) -> Self {
         match error {
-            ReadError::Ended => Self {
+            WebSocketReadError::Ended => Self {
                 code: None,
                 reason: String::new(),
             },
@@ -50,26 +50,26 @@ impl From<ReadError> for End {
 
 /// Why the task that writes to a connection stops.
 #[derive(Debug)]
-pub enum Stop {
+pub enum WriterStopReason {
     /// The connection broke.
     Broken,
     /// The connection must be closed for this reason.
-    End(End),
+    End(WebSocketCloseReason),
 }
 
-impl From<io::Error> for Stop {
+impl From<io::Error> for WriterStopReason {
     fn from(_: io::Error) -> Self {
         Self::Broken
     }
 }
 
-impl From<End> for Stop {
-    fn from(end: End) -> Self {
+impl From<WebSocketCloseReason> for WriterStopReason {
+    fn from(end: WebSocketCloseReason) -> Self {
         Self::End(end)
     }
 }
 
-impl Stop {
+impl WriterStopReason {
     /// Sends a close frame with the reason, if the client is still connected, and waits for the
     /// client to close its side.
     pub async fn close<R, W>(self, writer: &mut W, reader: &mut MessageReader<R>)
@@ -77,7 +77,7 @@ impl Stop {
         R: AsyncRead + Unpin,
         W: AsyncWrite + Unpin,
     {
-        let Self::End(End {
+        let Self::End(WebSocketCloseReason {
             code: Some(code),
             reason,
         }) = self
@@ -105,7 +105,7 @@ impl Stop {
 /// `heard_since_ping` says whether the client has sent anything since the last ping. While the
 /// client's calls hold all `call_permits`, the server reads nothing, not even pongs. Silence then
 /// proves nothing, so the client counts as present in this interval and the next.
-pub fn is_there(heard_since_ping: &AtomicBool, call_permits: &Semaphore) -> bool {
+pub fn is_client_alive(heard_since_ping: &AtomicBool, call_permits: &Semaphore) -> bool {
     let is_reading_paused = call_permits.available_permits() == 0;
     let was_heard = heard_since_ping.swap(is_reading_paused, Ordering::Relaxed);
     was_heard || is_reading_paused
@@ -116,13 +116,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_client_whose_calls_hold_all_permits_counts_as_connected() {
+    fn a_silent_client_counts_as_connected_while_it_is_at_its_limit_of_concurrent_calls() {
         let (heard, places) = (AtomicBool::new(true), Semaphore::new(1));
-        assert!(is_there(&heard, &places));
+        assert!(is_client_alive(&heard, &places));
         let calls = places.try_acquire().unwrap();
-        assert!(is_there(&heard, &places) && is_there(&heard, &places));
+        assert!(is_client_alive(&heard, &places) && is_client_alive(&heard, &places));
         drop(calls);
-        assert!(is_there(&heard, &places), "its pong is read now");
-        assert!(!is_there(&heard, &places));
+        assert!(is_client_alive(&heard, &places), "its pong is read now");
+        assert!(!is_client_alive(&heard, &places));
     }
 }

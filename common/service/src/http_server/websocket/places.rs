@@ -9,31 +9,31 @@ use parking_lot::Mutex;
 
 /// A fixed number of places, of which each WebSocket connection takes one.
 #[derive(Debug)]
-pub struct SocketPlaces {
+pub struct WebSocketLimiter {
     max_connections: usize,
-    taken_by_address: Mutex<HashMap<IpAddr, usize>>,
+    connections_by_address: Mutex<HashMap<IpAddr, usize>>,
 }
 
 /// Holds the place of one connection, and frees the place on drop.
 #[derive(Debug)]
-pub struct SocketPermit {
-    places: Arc<SocketPlaces>,
+pub struct WebSocketPermit {
+    limiter: Arc<WebSocketLimiter>,
     address: IpAddr,
 }
 
-impl SocketPlaces {
+impl WebSocketLimiter {
     /// Creates `max_connections` free places.
     pub fn new(max_connections: usize) -> Arc<Self> {
         Arc::new(Self {
             max_connections,
-            taken_by_address: Mutex::default(),
+            connections_by_address: Mutex::default(),
         })
     }
 
     /// Takes a place for a client. Returns `None` if all places are taken, or if the client's
     /// address has used up its share.
-    pub fn take(self: &Arc<Self>, address: IpAddr) -> Option<SocketPermit> {
-        let mut taken = self.taken_by_address.lock();
+    pub fn take(self: &Arc<Self>, address: IpAddr) -> Option<WebSocketPermit> {
+        let mut taken = self.connections_by_address.lock();
         let held_by_address = taken.get(&address).copied().unwrap_or_default();
 
         // An address gets the same share as it may have of the HTTP connections. Clients behind one
@@ -46,16 +46,16 @@ impl SocketPlaces {
         }
 
         taken.insert(address, held_by_address + 1);
-        Some(SocketPermit {
-            places: Arc::clone(self),
+        Some(WebSocketPermit {
+            limiter: Arc::clone(self),
             address,
         })
     }
 }
 
-impl Drop for SocketPermit {
+impl Drop for WebSocketPermit {
     fn drop(&mut self) {
-        let mut taken = self.places.taken_by_address.lock();
+        let mut taken = self.limiter.connections_by_address.lock();
         if let Some(count) = taken.get_mut(&self.address) {
             *count -= 1;
             if *count == 0 {
@@ -70,16 +70,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_address_leaves_places_to_others() {
-        let places = SocketPlaces::new(16);
+    fn one_ip_address_cannot_take_all_websocket_connection_slots() {
+        let places = WebSocketLimiter::new(16);
         let (greedy, honest) = ([10, 0, 0, 1].into(), [10, 0, 0, 2].into());
-        let mut held: Vec<SocketPermit> = std::iter::from_fn(|| places.take(greedy)).collect();
+        let mut held: Vec<WebSocketPermit> = std::iter::from_fn(|| places.take(greedy)).collect();
         assert_eq!(held.len(), 14);
-        let others: Vec<SocketPermit> = std::iter::from_fn(|| places.take(honest)).collect();
+        let others: Vec<WebSocketPermit> = std::iter::from_fn(|| places.take(honest)).collect();
         assert_eq!(others.len(), 2);
         held.pop();
         assert!(places.take(honest).is_some(), "a place is free again");
         drop((held, others));
-        assert!(places.taken_by_address.lock().is_empty());
+        assert!(places.connections_by_address.lock().is_empty());
     }
 }

@@ -42,7 +42,7 @@ async fn read(bytes: Vec<u8>, piece: usize) -> Vec<String> {
     loop {
         let next = reader.next(&bodies, 70_000, Duration::from_secs(20)).await;
         seen.push(match next {
-            Ok(Received::Message(body)) => format!("{} bytes: {}", body.len(), body[0]),
+            Ok(WebSocketInput::Message(body)) => format!("{} bytes: {}", body.len(), body[0]),
             Ok(other) => format!("{other:?}"),
             Err(error) => {
                 seen.push(format!("{} {error}", error.close_code()));
@@ -127,7 +127,11 @@ async fn an_incomplete_message_times_out() {
 fn frames_of_the_server_are_not_masked() {
     assert_eq!(text_head(5), [0x81, 5]);
     assert_eq!(text_head(300), [0x81, 126, 1, 44]);
-    let parts = [TextPart::First, TextPart::Next, TextPart::Last];
+    let parts = [
+        TextFragmentPosition::First,
+        TextFragmentPosition::Next,
+        TextFragmentPosition::Last,
+    ];
     assert_eq!(
         parts.map(|part| part_head(5, part)),
         [[0x01, 5], [0x00, 5], [0x80, 5]]

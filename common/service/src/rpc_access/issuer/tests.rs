@@ -57,7 +57,7 @@ fn expected() -> ExpectedClaims {
     }
 }
 
-fn verdict(issuer: &JwtIssuer, token: &str) -> Result<Grant, Unauthorized> {
+fn verdict(issuer: &JwtIssuer, token: &str) -> Result<AccessGrant, Unauthorized> {
     issuer.grant(token, now()).map_err(|refusal| refusal.reason)
 }
 
@@ -114,7 +114,7 @@ fn a_refusal_names_the_claim_at_fault() {
 }
 
 #[test]
-fn the_key_decides_the_algorithm() {
+fn a_jwt_is_refused_if_its_algorithm_or_signature_does_not_match_the_issuers_key() {
     let signer = Signer::new();
     let issuer =
         JwtIssuer::with_keys(&signer.0.public_key_pem(), ExpectedClaims::default()).unwrap();
@@ -129,7 +129,7 @@ fn the_key_decides_the_algorithm() {
 }
 
 #[tokio::test]
-async fn a_grant_ends_with_its_key_and_an_unreadable_file_refuses_everyone() {
+async fn a_jwt_loses_access_when_its_signing_key_is_removed_or_the_key_file_is_unreadable() {
     let (old, new) = (Signer::new(), Signer::new());
     let set = |keys: &[Value]| json!({ "keys": keys }).to_string();
     let issuer = JwtIssuer::with_keys(&set(&[old.jwk("1"), new.jwk("2")]), expected()).unwrap();

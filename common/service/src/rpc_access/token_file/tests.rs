@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use axolotl_metrics::Catalog;
+use axolotl_metrics::MetricCatalog;
 use prometheus_client::{encoding::text::encode, registry::Registry};
 use tokio::time::timeout;
 
@@ -13,7 +13,7 @@ fn both(methods: &str) -> String {
     format!("admin {ADMIN} *\nshop {SHOP} {methods}\n")
 }
 
-async fn is_withdrawn(grant: &Grant, needed: Option<&str>) -> bool {
+async fn is_withdrawn(grant: &AccessGrant, needed: Option<&str>) -> bool {
     timeout(Duration::ZERO, grant.withdrawn(needed))
         .await
         .is_ok()
@@ -54,10 +54,11 @@ fn a_file_without_tokens_admits_nobody_until_it_is_repaired() {
 }
 
 #[test]
-fn a_name_has_its_counters_while_it_is_in_the_file() {
+fn a_tokens_call_counters_survive_a_new_secret_and_are_dropped_when_the_token_is_removed() {
     let file: TokenFile = both("eth_").parse().unwrap();
     let mut registry = Registry::default();
-    file.metrics().declare(&mut Catalog::new(&mut registry));
+    file.metrics()
+        .declare(&mut MetricCatalog::new(&mut registry));
     file.grant(SHOP).unwrap().count(false);
     file.apply(Ok("shop the-shops-next-secret *".to_owned()))
         .unwrap();
@@ -69,22 +70,22 @@ fn a_name_has_its_counters_while_it_is_in_the_file() {
 }
 
 #[tokio::test]
-async fn a_limited_admin_token_is_found_only_with_its_scope_and_loses_its_streams_with_it() {
+async fn a_scoped_admin_token_is_no_full_admin_token_and_a_change_of_scope_revokes_its_grant() {
     let content = |scope: &str| format!("shop {SHOP} {scope}\nadmin {ADMIN}\n");
     let file = TokenFile::new(None, content("audit"), TokenFormat::Admin).unwrap();
     let shown = SHOP.parse::<BearerToken>().unwrap().header();
     let headers = HeaderMap::from_iter([(axum::http::header::AUTHORIZATION, shown)]);
 
-    let holder = file.holder_shown(&headers).unwrap();
+    let holder = file.holder_of_request(&headers).unwrap();
     assert_eq!(holder.scope, Some(AdminScope::Audit));
-    assert!(!file.is_shown(&headers) && file.outgoing().unwrap().matches(ADMIN));
+    assert!(!file.accepts_request(&headers) && file.outgoing().unwrap().matches(ADMIN));
 
     file.apply(Ok(content("archive"))).unwrap();
     assert!(is_withdrawn(&holder.grant, None).await);
 
     for scope in ["archve", "archive audit", "archive,audit", "eth_"] {
         file.apply(Ok(content(scope))).unwrap_err();
-        assert!(file.holder_shown(&headers).is_none(), "{scope}");
+        assert!(file.holder_of_request(&headers).is_none(), "{scope}");
     }
     assert!(TokenFile::new(None, content("audit"), TokenFormat::Plain).is_err());
 }

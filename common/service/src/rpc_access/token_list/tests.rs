@@ -8,7 +8,7 @@ fn names(list: &TokenList) -> Vec<&str> {
 }
 
 #[test]
-fn a_file_of_one_word_is_a_token_for_everything() {
+fn a_file_with_only_a_secret_defines_a_default_token_that_may_call_every_method() {
     for secret in [
         "a-token-of-clients",
         "#a-token-of-clients",
@@ -32,10 +32,10 @@ fn comments_and_white_space_are_ignored() {
         "# Partners\r\n\r\n shop\tsecret#of-the-shop  eth_, net_version # until May\r\n\u{feff}007 secret-of-the-admin *",
         TokenFormat::Methods,
     );
-    assert!(list.fault.is_none(), "{list:?}");
+    assert!(list.first_fault.is_none(), "{list:?}");
     assert_eq!(names(&list), ["shop", "007"]);
     assert!(list.tokens[0].secret.matches("secret#of-the-shop"));
-    assert!(list.tokens[0].methods.allow("net_version"));
+    assert!(list.tokens[0].methods.allows("net_version"));
     assert_eq!(list.outgoing().unwrap().name, "007");
 }
 
@@ -48,10 +48,13 @@ fn a_faulty_line_grants_nothing_and_is_named_without_its_secret() {
         ("shop eth_getBlockByNumber, eth_call", TokenLineFault::Form),
         ("secret-of-the-shop shop *", TokenLineFault::Name),
         ("sh\"op secret-of-the-shop *", TokenLineFault::Name),
-        ("shop secret-of *", TokenLineFault::Secret(NoToken)),
+        (
+            "shop secret-of *",
+            TokenLineFault::Secret(InvalidBearerToken),
+        ),
         (
             "shop secret-of-the-shop eth",
-            TokenLineFault::Methods(NoMethods),
+            TokenLineFault::Methods(InvalidMethodList),
         ),
         ("shop secret-of-the-admin *", TokenLineFault::Repeated),
     ] {
@@ -62,7 +65,7 @@ fn a_faulty_line_grants_nothing_and_is_named_without_its_secret() {
         assert_eq!(names(&list), ["admin"], "{text}");
         assert!(!format!("{list:?}").contains("secret-of"));
         assert_eq!(
-            list.fault.unwrap().to_string(),
+            list.first_fault.unwrap().to_string(),
             format!("line 3: {expected}")
         );
     }
@@ -75,16 +78,20 @@ fn the_number_of_tokens_is_bounded() {
         .collect();
     let list = TokenList::parse(&lines.join("\n"), TokenFormat::Methods);
     assert_eq!(
-        (list.tokens.len(), list.fault.is_some()),
+        (list.tokens.len(), list.first_fault.is_some()),
         (MAX_TOKENS, true)
     );
 }
 
 #[test]
-fn a_plain_line_ends_after_its_secret_or_a_star() {
+fn in_the_plain_token_format_only_a_star_or_a_comment_may_follow_the_secret() {
     let valid =
         "the-first-secret-alone\nann the-old-secret-of-ann # laptop\nann the-new-secret-of-ann *\n";
-    assert!(TokenList::parse(valid, TokenFormat::Plain).fault.is_none());
+    assert!(
+        TokenList::parse(valid, TokenFormat::Plain)
+            .first_fault
+            .is_none()
+    );
     for (text, expected) in [
         ("bob the-secret-of-bob eth_", TokenLineFault::PlainForm),
         ("bob the-secret-of-bob * *", TokenLineFault::PlainForm),
@@ -100,7 +107,7 @@ fn a_plain_line_ends_after_its_secret_or_a_star() {
             .collect();
         assert_eq!(names, ["default", "ann", "ann"]);
         assert!(
-            matches!(list.fault, Some(TokenFileFault::Line { line: 4, fault }) if fault == expected),
+            matches!(list.first_fault, Some(TokenFileFault::Line { line: 4, fault }) if fault == expected),
             "{text}"
         );
     }

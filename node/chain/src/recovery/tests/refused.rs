@@ -208,7 +208,7 @@ fn a_recovery_is_refused_if_the_block_it_finalises_differs_or_fails_to_execute()
     let (_dir, chain) = three_blocks();
     let (block, lock) = locked(&chain, Vec::new(), None);
     let record = sign(&chain, two_survive(&chain, 5, Some(lock)), &[1, 2, 5]);
-    let other = built(&chain, Vec::new(), Vec::new()).bytes;
+    let other = built(&chain, Vec::new(), Vec::new()).encoded_block;
     let bad_state = {
         let decoded = Block::decode(&block, CHAIN_ID.into(), &|_| None).unwrap();
         let mut header = decoded.header.clone();

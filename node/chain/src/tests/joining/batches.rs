@@ -4,10 +4,10 @@ use proptest::prelude::*;
 
 use super::*;
 
-const LIMITS: PartLimits = PartLimits {
-    leaves: 20,
-    storage_bytes: 0,
-    code_bytes: 0,
+const LIMITS: StatePartLimits = StatePartLimits {
+    max_leaves: 20,
+    max_storage_bytes: 0,
+    max_code_bytes: 0,
 };
 
 proptest! {

@@ -135,7 +135,7 @@ fn log_searches_include_blocks_whose_receipts_are_missing_or_repaired_later() {
     let chain = open_four(dirs[1].path(), options(NEVER));
     let lacking = one(40).union(&one(41)).union(&one(150));
     assert_eq!(chain.repairs().without_receipts(), lacking);
-    let other = [vec![LogTerm::address(&Address::ZERO)]];
+    let other = [vec![LogSearchTerm::address(&Address::ZERO)]];
     let suspects = chain.indexes().blocks_with_logs(&other, 1..=HEAD).unwrap();
     assert_eq!(
         BlockRanges::from_iter(suspects),
@@ -150,7 +150,7 @@ fn log_searches_include_blocks_whose_receipts_are_missing_or_repaired_later() {
     }
     assert!(chain.repairs().without_receipts().is_empty());
     check_all(&chain, &peer);
-    let own = [vec![LogTerm::address(&STORE)]];
+    let own = [vec![LogSearchTerm::address(&STORE)]];
     assert_eq!(
         chain.indexes().blocks_with_logs(&own, 42..=43).unwrap(),
         [Height(42), Height(43)]

@@ -61,7 +61,7 @@ fn eventful(name: &str) -> (TempDir, Chain) {
     let record = sign(&chain, two_survive(&chain, 5, Some(lock)), &[1, 2, 6]);
     chain
         .recovery()
-        .activate(&record, Some(&block.bytes))
+        .activate(&record, Some(&block.encoded_block))
         .unwrap();
     grow_by(&chain, 8, &[1, 2, 5]);
     let succeeds = chain.head().validators.record_hash();

@@ -1,6 +1,6 @@
 //! Answers of lying peers, and of peers of another chain.
 
-use axolotl_ledger::snapshot::{Part, PartError};
+use axolotl_ledger::snapshot::{Part, StatePartError};
 
 use super::*;
 
@@ -104,9 +104,9 @@ fn invalid_parts_of_the_state_are_refused_and_can_be_requested_again() {
     let fewer = accounts[1..].to_vec();
     let reversed = accounts.iter().rev().cloned().collect();
     for (part, expected) in [
-        (Part::Accounts(fewer), PartError::Hash),
-        (Part::Accounts(reversed), PartError::Malformed),
-        (Part::Code(Vec::new()), PartError::Kind),
+        (Part::Accounts(fewer), StatePartError::Hash),
+        (Part::Accounts(reversed), StatePartError::Malformed),
+        (Part::Code(Vec::new()), StatePartError::Kind),
     ] {
         let fault = copy.take(&request, part).unwrap_err();
         assert!(fault.is_peer_fault());

@@ -31,7 +31,7 @@ fn check_refusals(chain: &Chain, peer: &Chain) {
     assert_eq!(missing, Some(StateUnavailable::Missing));
     assert!(AccountProof::new(chain, Height(0), &STORE, &[]).is_err());
     let block = peer.block(Height(1)).unwrap().unwrap();
-    let outcome = chain.execute(block.block.clone(), &Unlimited);
+    let outcome = chain.execute(block.block.clone(), &NoTimeLimit);
     assert!(
         matches!(outcome, Err(ExecutionError::State(_))),
         "{outcome:?}"

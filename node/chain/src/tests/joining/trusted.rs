@@ -232,7 +232,7 @@ fn older_blocks_in_a_snapshot_verify_across_validator_changes_and_recoveries() {
 }
 
 #[test]
-fn the_descent_check_accepts_only_consecutive_descendants_of_the_trusted_block() {
+fn the_ancestry_check_accepts_only_consecutive_descendants_of_the_trusted_block() {
     let dir = tempfile::tempdir().unwrap();
     let chain = many_epochs(dir.path());
     let raw = chain.raw_blocks(Height(1), 1_000, usize::MAX).unwrap();

@@ -15,8 +15,8 @@ use axolotl_common::{
     genesis::{AxolotlGenesis, GenesisDocument},
 };
 use axolotl_ledger::{
-    Block, BlockAttributes, ChainSpec, FlatState, SkipReason, StateDiff, Transaction, Tx, TxSource,
-    Unlimited, state::account_key,
+    Block, BlockAttributes, ChainSpec, FlatState, NoTimeLimit, SenderSkipReason, StateDiff,
+    Transaction, Tx, TxSource, state::account_key,
 };
 
 pub(crate) mod recovery;
@@ -149,7 +149,7 @@ impl TxSource for List {
         self.0.pop_front()
     }
 
-    fn skip_sender(&mut self, tx: &Tx, why: &SkipReason) {
+    fn skip_sender(&mut self, tx: &Tx, why: &SenderSkipReason) {
         panic!("{:?} was refused: {why}", tx.hash());
     }
 
@@ -176,13 +176,13 @@ pub(crate) fn open(dir: &Path, options: StorageOptions) -> Chain {
 /// Builds a block of these transactions and requests on the tip, and appends it.
 pub(crate) fn append(chain: &Chain, txs: Vec<Tx>, requests: Vec<Bytes>) {
     let attributes = BlockAttributes {
-        timestamp: 1_000 + chain.tip().header.number,
-        builder: validator(),
+        timestamp_secs: 1_000 + chain.tip().header.number,
+        builder_key: validator(),
         requests,
     };
     let count = txs.len();
     let built = chain
-        .build(attributes, &mut List(txs.into()), &Unlimited)
+        .build(attributes, &mut List(txs.into()), &NoTimeLimit)
         .unwrap();
     assert_eq!(built.block.transactions.len(), count);
     let certificate = certificate(&built.block);

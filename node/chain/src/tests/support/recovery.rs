@@ -15,7 +15,7 @@ use axolotl_common::{
     },
     votes::PolkaCertificate,
 };
-use axolotl_ledger::{BlockAttributes, ExecutedBlock, Tx, Unlimited};
+use axolotl_ledger::{BlockAttributes, ExecutedBlock, NoTimeLimit, Tx};
 
 use super::*;
 
@@ -70,12 +70,12 @@ pub(crate) fn decided(chain: &Chain, block: &ExecutedBlock, voters: &[u8]) -> Co
 /// Builds a block on the tip.
 pub(crate) fn built(chain: &Chain, txs: Vec<Tx>, requests: Vec<Bytes>) -> ExecutedBlock {
     let attributes = BlockAttributes {
-        timestamp: 1_000 + chain.tip().header.number,
-        builder: validator(),
+        timestamp_secs: 1_000 + chain.tip().header.number,
+        builder_key: validator(),
         requests,
     };
     chain
-        .build(attributes, &mut List(txs.into()), &Unlimited)
+        .build(attributes, &mut List(txs.into()), &NoTimeLimit)
         .unwrap()
 }
 

@@ -1,6 +1,6 @@
 use alloy_primitives::{U256, keccak256};
 use axolotl_ledger::{Account, MemoryState, StateDiff, update_root};
-use axolotl_storage::state_store::{StateHistory, StateStore};
+use axolotl_storage::state_store::{StateHistoryRetention, StateStore};
 
 use super::*;
 
@@ -21,14 +21,23 @@ fn warm_up_caches_the_upper_branches_first_and_stops_at_its_limit() {
     }
     update_root(&MemoryState::default(), &mut diff).unwrap();
     let mut branches: Vec<BranchKey> = diff.branches.keys().copied().collect();
-    branches.sort_by_key(|key| (key.account, key.prefix.len(), key.prefix));
-    assert!(branches.iter().any(|key| key.account.is_some()));
+    branches.sort_by_key(|key| (key.storage_trie_account, key.prefix.len(), key.prefix));
+    assert!(
+        branches
+            .iter()
+            .any(|key| key.storage_trie_account.is_some())
+    );
 
     let dir = tempfile::tempdir().unwrap();
-    let store = StateStore::open(&dir.path().join("state"), 1 << 20, StateHistory::All).unwrap();
+    let store = StateStore::open(
+        &dir.path().join("state"),
+        1 << 20,
+        StateHistoryRetention::All,
+    )
+    .unwrap();
     store.add_copied(&[diff], &[]).unwrap();
     for most in [1, 17, 100, MAX_BRANCHES] {
-        let view = CachedCheckpointState::new(store.base().unwrap().1, 64 << 20);
+        let view = CachedCheckpointState::new(store.checkpoint_view().unwrap().1, 64 << 20);
         let mut walk = WarmUpWalk::new(most);
         while walk.step(&view).unwrap() {}
         let cached = branches

@@ -19,7 +19,7 @@ fn renumber(bench: &mut Bench) {
 }
 
 #[test]
-fn a_validator_approves_a_new_epoch_with_the_same_members_only_if_it_has_sealed_the_current_one() {
+fn a_validator_approves_a_new_epoch_of_the_same_members_only_if_it_has_promised_to_stop_voting() {
     for is_sealed in [false, true] {
         let mut bench = Bench::new();
         if is_sealed {

@@ -31,7 +31,7 @@ fn allows_heavy(effects: &[Effect]) -> Option<bool> {
 }
 
 #[test]
-fn a_heavy_block_extends_the_propose_timeout_once_and_only_for_the_leader() {
+fn announcing_a_slow_block_extends_the_propose_timeout_once_and_only_if_the_leader_does_it() {
     let (mut driver, set) = at_height_five();
     driver.step(
         ms(0),
@@ -60,7 +60,7 @@ fn after_heavy_round(took: Duration) -> (Driver, Arc<ValidatorSet>) {
 }
 
 #[test]
-fn heavy_rounds_get_a_bounded_share_of_time_and_heights() {
+fn extended_rounds_for_slow_transactions_get_a_bounded_share_of_time_and_heights() {
     for (took, now, height, allowed) in [
         (1_000, 2_999, 9, false),
         (1_000, 3_000, 9, true),
@@ -83,7 +83,7 @@ fn heavy_rounds_get_a_bounded_share_of_time_and_heights() {
 }
 
 #[test]
-fn between_heavy_rounds_an_empty_block_is_delayed_until_ordinary_work_arrives() {
+fn between_rounds_for_slow_transactions_an_empty_block_is_delayed_unless_ordinary_work_arrives() {
     let (mut driver, _) = after_heavy_round(ms(1_000));
     driver.step(ms(1_000), Input::HasOnlyHeavyWork(true));
     let effects = driver.step(ms(1_000), Input::HasWork(true));
@@ -99,7 +99,7 @@ fn between_heavy_rounds_an_empty_block_is_delayed_until_ordinary_work_arrives() 
 }
 
 #[test]
-fn failed_heavy_rounds_back_off_until_one_succeeds() {
+fn extended_rounds_for_slow_transactions_back_off_after_each_failure_until_one_succeeds() {
     let mut rounds = HeavyTransactionRounds::default();
     let pauses = [false, false, false, false, true, false].map(|is_decided| {
         rounds.start(ms(0), Height(1));

@@ -15,10 +15,12 @@ impl World {
             .core
             .views()
             .deployment(Duration::from_micros(self.now - process.started));
-        let forecast = deployment.expect("there is a chain").without(outage);
+        let forecast = deployment
+            .expect("there is a chain")
+            .forecast_outage(outage);
         self.log(format_args!("{outage:?}: {forecast:?}"));
-        self.count(format!("forecast: {}", forecast.loss.code()));
-        self.forecast = Some(forecast.loss);
+        self.count(format!("forecast: {}", forecast.effect.code()));
+        self.forecast = Some(forecast.effect);
     }
 
     /// Makes the forecast for these nodes what the run expects.

@@ -14,7 +14,7 @@ use axolotl_common::{
     registry_api::{Directive, EventKind, RecoverRequest},
 };
 use axolotl_registry_core::{
-    ClockReadings, Core, Effect, InputOutcome, plan::SeatChange, stored::StoreWrite,
+    ClockReadings, Effect, InputOutcome, RegistryCore, plan::SeatChange, stored::StoreWrite,
 };
 use rand::Rng;
 
@@ -69,7 +69,7 @@ impl World {
             now: Duration::ZERO,
             wall_ms: self.now / 1_000,
         };
-        let opened = Core::open(stored, settings, StartId(self.rng.random()), at);
+        let opened = RegistryCore::open(stored, settings, StartId(self.rng.random()), at);
         let opened = opened.expect("the genesis of a simulated store is one");
         self.registries[slot] = Some(Process {
             core: opened.answer,
@@ -107,7 +107,7 @@ impl World {
         &mut self,
         which: Reply,
         is_recovery: bool,
-        input: impl FnOnce(&mut Core, ClockReadings) -> InputOutcome<T>,
+        input: impl FnOnce(&mut RegistryCore, ClockReadings) -> InputOutcome<T>,
     ) -> Result<Option<T>, Violation> {
         let now = self.now;
         let Some(process) = self.process(which) else {

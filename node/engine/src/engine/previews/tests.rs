@@ -26,7 +26,7 @@ fn build(count: u32, cost: Duration, key_count: usize, peers: usize) -> (Block, 
 }
 
 #[test]
-fn a_block_of_transfers_is_sent_whole_and_only_if_it_changes_much_state() {
+fn a_block_of_transfers_is_sent_whole_before_its_proposal_and_only_if_it_changes_much_state() {
     let transfer = Duration::from_micros(4);
     assert!(build(200, transfer, MIN_KEYS - 1, 3).1.is_empty());
     assert!(build(900, transfer, 2_000, 0).1.is_empty());
@@ -39,7 +39,7 @@ fn a_block_of_transfers_is_sent_whole_and_only_if_it_changes_much_state() {
 }
 
 #[test]
-fn a_slow_block_is_sent_in_parts_that_add_up_to_it_and_that_old_nodes_ignore() {
+fn a_slow_block_is_streamed_in_chunks_that_hold_all_its_transactions_and_that_old_nodes_ignore() {
     let cost = Duration::from_millis(1);
     assert!(build(100, cost, 2_000, 0).1.is_empty());
 
@@ -72,7 +72,7 @@ fn a_slow_block_is_sent_in_parts_that_add_up_to_it_and_that_old_nodes_ignore() {
 }
 
 #[test]
-fn parts_to_many_validators_stay_within_the_limit_on_bandwidth() {
+fn streaming_a_block_to_many_validators_before_its_proposal_stays_within_the_bandwidth_limit() {
     let (_, messages) = build(150, Duration::from_millis(1), 3, 50);
     let bytes: usize = messages.iter().map(Vec::len).sum();
     assert!(messages.len() > 1);
@@ -80,7 +80,7 @@ fn parts_to_many_validators_stay_within_the_limit_on_bandwidth() {
 }
 
 #[test]
-fn a_truncated_part_or_an_unknown_flag_does_not_decode() {
+fn a_streamed_block_chunk_that_is_truncated_or_has_an_unknown_flag_does_not_decode() {
     let (_, messages) = build(2, Duration::from_millis(1), 3, 1);
     let mut message = messages[0].clone();
     for length in 0..message.len() {

@@ -20,7 +20,7 @@ use axolotl_consensus::{
         GossipJudgement, LocalView, ReplyTicket, UnfitToVoteReason, highest_seals_in,
     },
 };
-use axolotl_network::MessageToken;
+use axolotl_network::GossipMessageToken;
 use axolotl_storage::data_dir::CONFLICT_RECORD;
 use tokio::sync::oneshot;
 
@@ -40,7 +40,7 @@ pub(super) enum AgentCaller {
     /// The registry waits for the result of a directive.
     Directive(DirectiveReplySender),
     /// Gossip waits to learn whether a record is valid.
-    Gossip(MessageToken),
+    Gossip(GossipMessageToken),
 }
 
 impl EngineRunner {
@@ -141,7 +141,7 @@ impl EngineRunner {
         &mut self,
         from: PublicKey,
         bytes: &[u8],
-        token: MessageToken,
+        token: GossipMessageToken,
     ) -> Result<(), EngineError> {
         let Some(record) = decode_message(bytes) else {
             if is_of_newer_release(bytes) {
@@ -192,20 +192,20 @@ impl EngineRunner {
         let peers = self.network.peers();
         let connected_peers = peers
             .iter()
-            .filter(|peer| peer.connected)
+            .filter(|peer| peer.is_connected)
             .filter_map(|peer| {
                 let status = peer.status.as_ref()?;
                 Some(ConnectedPeer {
                     key: peer.key,
                     height: status.height,
                     epoch: status.epoch,
-                    sealed_epoch: status.sealed,
-                    is_unfit: status.unfit,
+                    sealed_epoch: status.sealed_epoch,
+                    is_unfit: status.is_unfit,
                 })
             });
         let closed_connections = peers
             .iter()
-            .filter_map(|peer| Some((peer.key, peer.closed_at?.elapsed())));
+            .filter_map(|peer| Some((peer.key, peer.closed_by_peer_at?.elapsed())));
 
         LocalView {
             stored_promises: self.promises_to_registry.get(),

@@ -217,7 +217,7 @@ impl EngineRunner {
             // in an epoch again) must outlive that pruning.
             LogEntry::Seal => {
                 self.consensus_log
-                    .append_kept(record.epoch, record.height, &bytes)?;
+                    .append_pinned(record.epoch, record.height, &bytes)?;
             }
             _ => self
                 .consensus_log

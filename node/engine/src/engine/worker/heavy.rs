@@ -17,8 +17,8 @@ use axolotl_chain::{Chain, CpuBudget};
 use axolotl_common::limits::TRANSACTION_GAS_CAP;
 use axolotl_consensus::{HEAVY_TIMEOUT, MAX_HEAVY_PAUSE};
 use axolotl_ledger::{
-    BlockAttributes, ExecutedBlock, ExecutionError, MAX_TRANSACTION_TIME, SkipReason, TimeLimit,
-    TransactionError, Tx, TxSource,
+    BlockAttributes, ExecutedBlock, ExecutionError, MAX_TRANSACTION_TIME, SenderSkipReason,
+    TimeLimit, TransactionError, Tx, TxSource,
 };
 use axolotl_txpool::{BestTransactions, TxPool};
 
@@ -76,7 +76,7 @@ impl HeavyBlockBuilder {
         control: &JobControl,
     ) -> Result<ExecutedBlock, ExecutionError> {
         let hash = tx.hash();
-        txpool.bound_sender_of(&hash);
+        txpool.limit_heavy_sender(&hash);
 
         let limit = HeavyTransactionTimeLimit {
             control,
@@ -189,7 +189,7 @@ impl TxSource for SingleTxSource {
         self.tx.take()
     }
 
-    fn skip_sender(&mut self, tx: &Tx, reason: &SkipReason) {
+    fn skip_sender(&mut self, tx: &Tx, reason: &SenderSkipReason) {
         self.pool.skip_sender(tx, reason);
     }
 

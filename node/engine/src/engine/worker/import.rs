@@ -13,7 +13,7 @@ use axolotl_common::{
     membership::RecordKind,
     recovery::{Ballot, ChainRestartFault, InvalidRecord, RecordRejection},
 };
-use axolotl_ledger::{Tx, Unlimited};
+use axolotl_ledger::{NoTimeLimit, Tx};
 use axolotl_network::SyncBlock;
 use tokio::sync::oneshot;
 
@@ -98,7 +98,7 @@ impl BlockWorker {
         let params = self.chain.next_params();
         let read_sender = |address| sender_state(&params, &*state, address);
         self.txpool
-            .on_jump(&read_sender, base_fee_above(&self.chain));
+            .refresh_all_senders(&read_sender, base_fee_above(&self.chain));
 
         self.publish(&[], false)
     }
@@ -150,13 +150,13 @@ impl BlockWorker {
 
         let raw = RawBlock {
             epoch_records: sync_block.records.iter().cloned().map(Arc::new).collect(),
-            block: sync_block.block.clone(),
+            block: sync_block.encoded_block.clone(),
             proof: sync_block.proof.clone(),
         };
         // Reuse the cached result if this node has already executed the block as a proposal.
         let execute = |hash: &B256| match self.take_cached(hash) {
             Some(cached) => Ok(Ok(cached.executed)),
-            None => self.decode_and_execute(&raw.block, &Unlimited),
+            None => self.decode_and_execute(&raw.block, &NoTimeLimit),
         };
 
         match chain.importer().apply(&raw, execute)? {

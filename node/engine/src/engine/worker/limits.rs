@@ -18,7 +18,7 @@ use std::{
 };
 
 use alloy_primitives::B256;
-use axolotl_ledger::{Block, SkipReason, TimeLimit, TransactionError, Tx, TxSource};
+use axolotl_ledger::{Block, SenderSkipReason, TimeLimit, TransactionError, Tx, TxSource};
 use axolotl_txpool::BestTransactions;
 
 use super::root_cost::StateRootTimePerKey;
@@ -243,7 +243,7 @@ impl TxSource for BudgetedTxSource<'_> {
             // empty.
             let has_wasted_full_slice = self.time_spent_on_interrupted_txs >= self.full_slice();
             if has_wasted_full_slice && tx.gas_limit() > MAX_QUICK_TRANSACTION_GAS {
-                self.candidates.skip_sender(&tx, &SkipReason::Time);
+                self.candidates.skip_sender(&tx, &SenderSkipReason::Time);
                 continue;
             }
 
@@ -255,7 +255,7 @@ impl TxSource for BudgetedTxSource<'_> {
         }
     }
 
-    fn skip_sender(&mut self, tx: &Tx, reason: &SkipReason) {
+    fn skip_sender(&mut self, tx: &Tx, reason: &SenderSkipReason) {
         self.candidates.skip_sender(tx, reason);
     }
 

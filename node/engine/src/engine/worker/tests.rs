@@ -60,21 +60,21 @@ fn grow(chain: &Chain, count: u64, timestamp: u64) -> Vec<SyncBlock> {
     let txpool = TxPool::new(Arc::clone(chain.spec()), TxPoolLimits::default());
     let build = |height| {
         let attributes = BlockAttributes {
-            timestamp,
-            builder: validator().public(),
+            timestamp_secs: timestamp,
+            builder_key: validator().public(),
             requests: Vec::new(),
         };
         let built = chain
             .build(
                 attributes,
                 &mut txpool.best(base_fee_above(chain)),
-                &Unlimited,
+                &NoTimeLimit,
             )
             .unwrap();
         let certificate = certify(chain, &validator(), Height(height), Hash(built.hash.0));
         let block = SyncBlock {
             records: Vec::new(),
-            block: built.bytes.clone(),
+            encoded_block: built.encoded_block.clone(),
             proof: certificate.clone().into(),
         };
         chain.append(built, certificate).unwrap();
@@ -168,7 +168,7 @@ fn blocks_from_sync_are_applied_up_to_the_first_invalid_one() {
             block.proof = certify(chain, &validator(), height, Hash([3; 32])).into();
         }),
         ("garbage under a good certificate", |block, _, _| {
-            block.block = vec![0xc0; 40].into();
+            block.encoded_block = vec![0xc0; 40].into();
         }),
         ("a gap", |block, chain, _| {
             let hash = certificate(block).block_hash;
@@ -199,14 +199,14 @@ fn a_commit_at_a_height_that_sync_has_stored_succeeds_only_for_the_same_block() 
     assert_eq!(world.apply(&blocks[..2]).ok(), Some(Height(2)));
     let mut again = blocks[1].clone();
     let decided = certificate(&mut again).clone();
-    let same = world.worker.commit(decided.clone(), &again.block);
+    let same = world.worker.commit(decided.clone(), &again.encoded_block);
     assert!(same.is_ok(), "the block is there already");
     let other = CommitCertificate {
         block_hash: Hash([4; 32]),
         ..decided
     };
     assert!(
-        world.worker.commit(other, &again.block).is_err(),
+        world.worker.commit(other, &again.encoded_block).is_err(),
         "two blocks at one height"
     );
     let heads = std::iter::from_fn(|| world.answers.try_recv().ok());
@@ -225,8 +225,8 @@ fn a_proposed_block_is_valid_only_if_it_decodes_and_matches_its_hash() {
     let good = world.blocks[0].clone();
     let hash = good.proof.block().unwrap();
     for (bytes, block, valid) in [
-        (good.block.to_vec(), hash, true),
-        (good.block.to_vec(), Hash([1; 32]), false),
+        (good.encoded_block.to_vec(), hash, true),
+        (good.encoded_block.to_vec(), Hash([1; 32]), false),
         (vec![1, 2, 3], hash, false),
     ] {
         assert!(world.check(Height(1), block, &bytes).is_ok());
@@ -244,7 +244,10 @@ fn a_block_an_hour_ahead_of_the_clock_is_accepted_only_with_a_quorum() {
     let far = unix_now_s() + 3_600;
     let mut world = world_at(far);
     let blocks = world.blocks.clone();
-    let (bytes, hash) = (blocks[0].block.to_vec(), blocks[0].proof.block().unwrap());
+    let (bytes, hash) = (
+        blocks[0].encoded_block.to_vec(),
+        blocks[0].proof.block().unwrap(),
+    );
     assert!(world.check(Height(1), hash, &bytes).is_ok());
     match world.answers.try_recv() {
         Ok(WorkerOutput::Checked {
@@ -281,7 +284,7 @@ fn a_block_an_hour_ahead_of_the_clock_is_accepted_only_with_a_quorum() {
     });
     let block = world
         .worker
-        .execute_on_tip(&built.unwrap(), &Unlimited)
+        .execute_on_tip(&built.unwrap(), &NoTimeLimit)
         .ok()
         .unwrap();
     assert_eq!(block.block.header.timestamp, far, "time never runs back");
@@ -293,7 +296,10 @@ fn if_the_head_is_dated_in_the_future_the_next_block_may_repeat_but_not_exceed_i
     let mut world = world_at(far);
     let dir = tempfile::tempdir().unwrap();
     let other = open(dir.path());
-    assert_eq!(grow(&other, 1, far)[0].block, world.blocks[0].block);
+    assert_eq!(
+        grow(&other, 1, far)[0].encoded_block,
+        world.blocks[0].encoded_block
+    );
     let later = grow(&other, 1, far + 1).remove(0);
     let blocks = world.blocks.clone();
     assert_eq!(world.apply(&blocks[..1]).ok(), Some(Height(1)));
@@ -303,7 +309,7 @@ fn if_the_head_is_dated_in_the_future_the_next_block_may_repeat_but_not_exceed_i
     ] {
         while world.answers.try_recv().is_ok() {}
         let hash = block.proof.block().unwrap();
-        assert!(world.check(Height(2), hash, &block.block).is_ok());
+        assert!(world.check(Height(2), hash, &block.encoded_block).is_ok());
         let answer = world.answers.try_recv();
         assert!(matches!(answer, Ok(WorkerOutput::Checked { verdict, .. }) if verdict == expected));
     }
@@ -315,7 +321,7 @@ fn a_block_an_hour_behind_the_clock_is_valid() {
     let blocks = world.blocks.clone();
     for block in &blocks {
         let (height, hash) = (block.height(), block.proof.block().unwrap());
-        let checked = world.check(height, hash, &block.block);
+        let checked = world.check(height, hash, &block.encoded_block);
         assert!(checked.is_ok());
         assert!(matches!(
             world.answers.try_recv(),
@@ -332,7 +338,7 @@ fn a_block_an_hour_behind_the_clock_is_valid() {
 impl World {
     /// Gives the worker a block of the other chain without its roots.
     fn preview(&mut self, index: usize) {
-        let mut header = peek_header(&self.blocks[index].block).unwrap();
+        let mut header = peek_header(&self.blocks[index].encoded_block).unwrap();
         header.state_root = B256::ZERO;
         let limit = BlockCheckTimeLimit {
             control: Arc::default(),
@@ -354,9 +360,9 @@ fn a_block_sent_ahead_of_its_proposal_is_executed_and_cached_but_not_reported_to
         .worker
         .execution_cache
         .values()
-        .map(|kept| &kept.executed.bytes)
+        .map(|kept| &kept.executed.encoded_block)
         .collect();
-    assert_eq!(kept, [&world.blocks[0].block]);
+    assert_eq!(kept, [&world.blocks[0].encoded_block]);
     assert!(world.answers.try_recv().is_err());
 }
 

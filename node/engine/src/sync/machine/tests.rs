@@ -36,7 +36,7 @@ fn block(height: u64, good: bool, bytes: usize) -> SyncBlock {
     content[0] = u8::from(good);
     SyncBlock {
         records: Vec::new(),
-        block: Bytes::from(content),
+        encoded_block: Bytes::from(content),
         proof: FinalityProof::Certificate(CommitCertificate {
             epoch: Epoch(0),
             height: Height(height),
@@ -161,7 +161,7 @@ fn a_peer_that_lacks_the_blocks_it_reported_is_penalised_and_put_in_backoff() {
     let actions = state.step(ms(0), SyncInput::Answer(id, Vec::new()));
     assert_eq!(
         actions,
-        [SyncAction::ChargePeer(peer(1), Fault::Unanswered)]
+        [SyncAction::ChargePeer(peer(1), PeerFault::Unanswered)]
     );
     assert!(!state.status(ms(0)).is_syncing, "nobody else claims more");
     assert!(
@@ -185,7 +185,7 @@ fn an_answer_with_wrong_heights_is_discarded_and_its_sender_is_penalised() {
         let actions = state.step(ms(0), SyncInput::Answer(id, wrong));
         assert_eq!(
             actions,
-            [SyncAction::ChargePeer(peer(1), Fault::InvalidBlock)]
+            [SyncAction::ChargePeer(peer(1), PeerFault::InvalidBlock)]
         );
     }
 }
@@ -225,7 +225,7 @@ fn a_peer_that_answers_block_by_block_loses_its_range_to_a_faster_one() {
 }
 
 #[test]
-fn a_useless_answer_to_a_hedge_leaves_the_original_request_open() {
+fn an_empty_answer_to_a_backup_request_to_a_second_peer_leaves_the_original_request_open() {
     let (mut state, id) = asked(100);
     state.step(ms(0), status(peer(2), Height(100)));
     let (hedge_id, ..) = request(&state.step(OVERDUE_AGE, SyncInput::Tick)[0]);
@@ -233,7 +233,7 @@ fn a_useless_answer_to_a_hedge_leaves_the_original_request_open() {
     let actions = state.step(OVERDUE_AGE, SyncInput::Answer(hedge_id, Vec::new()));
     assert_eq!(
         actions,
-        [SyncAction::ChargePeer(peer(2), Fault::Unanswered)]
+        [SyncAction::ChargePeer(peer(2), PeerFault::Unanswered)]
     );
     assert!(state.awaits_answer(id));
 }
@@ -259,7 +259,7 @@ fn the_sender_of_an_invalid_block_is_penalised_and_another_peer_is_asked_for_the
     let actions = state.step(ms(1), applied);
     assert_eq!(
         actions[0],
-        SyncAction::ChargePeer(peer(1), Fault::InvalidBlock)
+        SyncAction::ChargePeer(peer(1), PeerFault::InvalidBlock)
     );
     let (_, whom, from, count) = request(&actions[1]);
     assert_eq!((whom, from, count), (peer(2), 31, 70));
@@ -440,7 +440,7 @@ impl World {
                         continue;
                     }
                     assert_eq!(height, self.tip + 1, "a gap");
-                    if block.block[0] == 0 {
+                    if block.encoded_block[0] == 0 {
                         refused = true;
                         break;
                     }
@@ -625,7 +625,7 @@ fn executed(state: &mut SyncMachine, gas: &[u64], served: Option<u64>) -> usize 
         let mut content = Block::default();
         content.header.gas_used = gas[height as usize - 1];
         SyncBlock {
-            block: content.encode().into(),
+            encoded_block: content.encode().into(),
             ..block(height, true, 1)
         }
     };
@@ -788,7 +788,7 @@ fn follower_behind(
 }
 
 #[test]
-fn a_follower_uses_state_sync_only_if_it_loses_no_block_that_it_keeps() {
+fn an_rpc_follower_uses_state_sync_only_if_that_skips_no_block_that_it_must_retain() {
     use SyncMode::{Auto, Full, Snapshot};
     const ALL: u64 = u64::MAX;
 

@@ -53,7 +53,7 @@ fn block(height: u64, tag: u8, bytes: usize) -> SyncBlock {
         .collect();
     SyncBlock {
         records: Vec::new(),
-        block: Bytes::from(content),
+        encoded_block: Bytes::from(content),
         proof: FinalityProof::Certificate(CommitCertificate {
             epoch,
             height: Height(height),
@@ -93,8 +93,8 @@ impl BlockApplier for Store {
                 continue;
             }
             let fits = certificate.height == tip.next()
-                && certificate.block_hash == Hash::sha256(&block.block)
-                && block.block[..8] == certificate.height.0.to_le_bytes();
+                && certificate.block_hash == Hash::sha256(&block.encoded_block)
+                && block.encoded_block[..8] == certificate.height.0.to_le_bytes();
             let proof = certificate.verify(&chain(), &self.validators);
             if !fits || proof.is_err() {
                 let height = certificate.height;
@@ -116,7 +116,7 @@ impl BlockSource for Store {
         let blocks = self.blocks.lock();
         let (mut answer, mut size) = (Vec::new(), 0);
         for block in blocks.iter().skip(first.0 as usize - 1).take(count) {
-            size += block.block.len();
+            size += block.encoded_block.len();
             if size > max_bytes && !answer.is_empty() {
                 break;
             }
@@ -128,7 +128,7 @@ impl BlockSource for Store {
     /// The bytes of the block stand for its receipts.
     fn receipts(&self, height: Height) -> Option<Bytes> {
         let found = self.blocks(height, 1, 0).pop();
-        found.map(|block| block.block)
+        found.map(|block| block.encoded_block)
     }
 
     fn snapshot(&self, _request: &[u8], _: StateSyncPriority) -> Option<Bytes> {
@@ -149,23 +149,23 @@ impl Node {
             NetworkConfig {
                 key: key(seed),
                 chain: chain(),
-                listen: "127.0.0.1:0".parse().unwrap(),
-                advertise: Vec::new(),
+                listen_address: "127.0.0.1:0".parse().unwrap(),
+                advertised_addresses: Vec::new(),
                 max_block_bytes: 2 << 20,
-                book: None,
-                agent: "axolotl/test".to_owned(),
+                peer_book_path: None,
+                agent_version: "axolotl/test".to_owned(),
             },
             Arc::new(move |_| PeerStatus {
                 chain: chain(),
                 height: shown.tip_height(),
-                oldest: Height(1),
-                head: Hash([0; 32]),
+                oldest_height: Height(1),
+                head_hash: Hash([0; 32]),
                 epoch: Epoch(0),
-                sealed: None,
-                unfit: false,
+                sealed_epoch: None,
+                is_unfit: false,
                 version: String::new(),
-                highest_vote_of_you: None,
-                seal_of_you: None,
+                receiver_highest_vote: None,
+                receiver_seal: None,
             }),
             &mut Registry::default(),
         )
@@ -184,7 +184,7 @@ impl Node {
             while let Some(event) = events.recv().await {
                 match event {
                     NetworkEvent::StatusOf { peer, status } => {
-                        handle.report_peer_heights(peer, status.height, status.oldest);
+                        handle.report_peer_heights(peer, status.height, status.oldest_height);
                     }
                     NetworkEvent::Disconnected(peer) => handle.report_peer_disconnected(peer),
                     NetworkEvent::BlocksWanted {
@@ -287,7 +287,7 @@ async fn receipts_are_served_until_the_range_ends_or_the_answer_is_full() {
         let found = empty.network.request_receipts(peer, Height(first), count);
         let found = found.await.unwrap();
         let expected = chain.iter().skip(first as usize - 1).take(given);
-        let is_expected = found.iter().eq(expected.map(|block| &block.block));
+        let is_expected = found.iter().eq(expected.map(|block| &block.encoded_block));
         assert!(is_expected, "{count} from {first}: {} came", found.len());
     }
 }
@@ -298,7 +298,7 @@ async fn a_peer_that_forges_blocks_is_banned_and_sync_completes_from_an_honest_p
     let mut forged = chain.clone();
     for height in 300..=1_000 {
         // Another block under the right certificate.
-        forged[height - 1].block = block(height as u64, 1, 100).block;
+        forged[height - 1].encoded_block = block(height as u64, 1, 100).encoded_block;
     }
     let honest = Node::start(1, Store::new(chain.clone())).await;
     let forger = Node::start(2, Store::new(forged)).await;
@@ -312,7 +312,7 @@ async fn a_peer_that_forges_blocks_is_banned_and_sync_completes_from_an_honest_p
     let mut peers = empty.network.watch_peers();
     let cut = peers.wait_for(|all| {
         all.iter()
-            .any(|peer| peer.key == forger.network.key() && peer.banned)
+            .any(|peer| peer.key == forger.network.key() && peer.is_banned)
     });
     let cut = timeout(DEADLINE, cut).await.is_ok();
     assert!(cut, "{:#?}", empty.network.peers());

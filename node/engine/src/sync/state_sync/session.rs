@@ -170,7 +170,7 @@ impl StateSyncSession {
         };
         let first_block = RawBlock {
             epoch_records: fetched.records.into_iter().map(Arc::new).collect(),
-            block: fetched.block,
+            block: fetched.encoded_block,
             proof: fetched.proof,
         };
 

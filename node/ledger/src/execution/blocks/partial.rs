@@ -13,7 +13,7 @@ use axolotl_cores::Cores;
 
 use super::{
     compare_headers, finish, header_after,
-    run::{Inclusion, Run, SuspendedRun},
+    run::{BlockExecution, SuspendedExecution, TransactionInclusion},
 };
 use crate::{
     block::{Block, block_list, builder_of, list_payload, requests_hash},
@@ -21,11 +21,11 @@ use crate::{
         ExecutedBlock, ExecutionError, InvalidBlock,
         deadline::TimeLimit,
         evm::EvmRejection,
-        records::{Governance, RequestFault, check_requests},
-        schedules::{Schedules, SystemWrite},
+        records::{BlockMembership, BlockRequestFault, check_requests},
+        schedules::{ChainSchedules, SystemAccountWrite},
     },
     genesis::ChainSpec,
-    params::bytes,
+    params::saturating_usize,
     state::FlatState,
     transaction::{TransactionError, Tx},
 };
@@ -36,17 +36,17 @@ use crate::{
 /// Every method must be given the state after the block's parent.
 pub struct PartialBlock {
     /// The block so far. Its header lacks the fields that follow from execution.
-    draft: Block,
-    size: BlockSize,
-    run: SuspendedRun,
+    block_so_far: Block,
+    encoded_size: EncodedBlockSize,
+    suspended_run: SuspendedExecution,
     /// The changes of the state that the block's record causes.
-    record_writes: Vec<SystemWrite>,
+    epoch_record_writes: Vec<SystemAccountWrite>,
 }
 
 impl std::fmt::Debug for PartialBlock {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("PartialBlock")
-            .field("draft", &self.draft)
+            .field("draft", &self.block_so_far)
             .finish_non_exhaustive()
     }
 }
@@ -64,7 +64,7 @@ impl PartialBlock {
         parent: &Header,
         parent_hash: B256,
         state: &dyn FlatState,
-        governance: Governance<'_>,
+        governance: BlockMembership<'_>,
         first_part: Block,
         limit: &dyn TimeLimit,
     ) -> Result<Self, ExecutionError> {
@@ -80,7 +80,7 @@ impl PartialBlock {
             found: found.extra_data.to_string(),
             expected: "the 32 bytes of a validator's key".into(),
         })?;
-        let schedules = Schedules::read(spec, state)?;
+        let schedules = ChainSchedules::read(spec, state)?;
         let mut header = header_after(&schedules, parent, parent_hash, found.timestamp, &builder)?;
         let rules = schedules.rules_of(spec, &header)?;
         if spec.genesis.axolotl().min_leader_term_blocks.is_some() {
@@ -93,29 +93,29 @@ impl PartialBlock {
         check_requests(spec, governance, &header, &requests).map_err(InvalidBlock::from)?;
         let record_writes = schedules
             .writes(spec, header.number, &requests)
-            .map_err(|fault| InvalidBlock::from(RequestFault::from(fault)))?;
+            .map_err(|fault| InvalidBlock::from(BlockRequestFault::from(fault)))?;
 
         let mut draft = Block::new(header, Vec::new(), requests);
-        let mut size = BlockSize {
-            max_bytes: bytes(rules.params.max_block_bytes),
-            found_header_bytes: found.length(),
+        let mut size = EncodedBlockSize {
+            max_bytes: saturating_usize(rules.params.max_block_bytes),
+            received_header_bytes: found.length(),
             transaction_bytes: 0,
         };
         size.add(&draft, &transactions)?;
 
-        let mut run = Run::start(spec, (&draft.header, rules), state, limit)?;
+        let mut run = BlockExecution::start(spec, (&draft.header, rules), state, limit)?;
         execute_into(&mut draft, &mut run, transactions)?;
         Ok(Self {
-            draft,
-            size,
-            run: run.suspend(),
-            record_writes,
+            block_so_far: draft,
+            encoded_size: size,
+            suspended_run: run.suspend(),
+            epoch_record_writes: record_writes,
         })
     }
 
     /// Returns the hash of the block on whose state this one is executed.
     pub fn parent_hash(&self) -> B256 {
-        self.draft.header.parent_hash
+        self.block_so_far.header.parent_hash
     }
 
     /// Executes the next transactions of the block.
@@ -129,11 +129,13 @@ impl PartialBlock {
         transactions: Vec<Tx>,
         limit: &dyn TimeLimit,
     ) -> Result<Self, ExecutionError> {
-        self.size.add(&self.draft, &transactions)?;
+        self.encoded_size.add(&self.block_so_far, &transactions)?;
 
-        let mut run = self.run.resume(spec, &self.draft.header, state, limit);
-        execute_into(&mut self.draft, &mut run, transactions)?;
-        self.run = run.suspend();
+        let mut run = self
+            .suspended_run
+            .resume(spec, &self.block_so_far.header, state, limit);
+        execute_into(&mut self.block_so_far, &mut run, transactions)?;
+        self.suspended_run = run.suspend();
         Ok(self)
     }
 
@@ -153,11 +155,17 @@ impl PartialBlock {
             return Err(ExecutionError::Interrupted);
         }
 
-        let body_bytes = self.size.body_bytes(&self.draft);
-        let executed = finish(self.draft, self.run, state, self.record_writes, cores)?;
+        let body_bytes = self.encoded_size.body_bytes(&self.block_so_far);
+        let executed = finish(
+            self.block_so_far,
+            self.suspended_run,
+            state,
+            self.epoch_record_writes,
+            cores,
+        )?;
 
         // Check the size again, because filling in the gas used may have lengthened the header.
-        self.size
+        self.encoded_size
             .check(body_bytes + executed.block.header.length())?;
         Ok(executed)
     }
@@ -185,7 +193,7 @@ fn compare_before_execution(
 /// block invalid.
 fn execute_into(
     draft: &mut Block,
-    run: &mut Run<'_>,
+    run: &mut BlockExecution<'_>,
     transactions: Vec<Tx>,
 ) -> Result<(), ExecutionError> {
     draft.transactions.reserve(transactions.len());
@@ -199,8 +207,8 @@ fn execute_into(
         };
 
         match outcome {
-            Ok(Inclusion::Included) => draft.transactions.push(tx),
-            Ok(Inclusion::LogsDoNotFit { bytes, limit }) => {
+            Ok(TransactionInclusion::Included) => draft.transactions.push(tx),
+            Ok(TransactionInclusion::LogsDoNotFit { bytes, limit }) => {
                 let size = run.log_bytes().saturating_add(bytes);
                 return Err(InvalidBlock::LogsTooLong { index, size, limit }.into());
             }
@@ -218,19 +226,19 @@ fn execute_into(
 
 /// The size of an encoded block, which grows with its parts. Its record does not count.
 #[derive(Clone, Copy)]
-struct BlockSize {
+struct EncodedBlockSize {
     max_bytes: usize,
     /// Length of the header that arrived with the first part.
-    found_header_bytes: usize,
+    received_header_bytes: usize,
     /// Length of the encoded transactions so far.
     transaction_bytes: usize,
 }
 
-impl BlockSize {
+impl EncodedBlockSize {
     /// Counts more transactions of `draft`, and checks that the block is not too long with them.
     fn add(&mut self, draft: &Block, transactions: &[Tx]) -> Result<(), InvalidBlock> {
         self.transaction_bytes += list_payload(transactions.iter().map(|tx| &tx.raw()[..]));
-        self.check(self.body_bytes(draft) + self.found_header_bytes)
+        self.check(self.body_bytes(draft) + self.received_header_bytes)
     }
 
     /// Returns the length of the encoded block without its header and its record.

@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 
 use super::{
     compare_headers,
-    run::{Key, Run},
+    run::{BlockExecution, Key},
 };
 use crate::{
     block::Block,
     execution::{
-        ExecutionError, InvalidBlock, RequestFault, Unlimited, evm::EvmRejection,
-        schedules::Schedules,
+        BlockRequestFault, ExecutionError, InvalidBlock, NoTimeLimit, evm::EvmRejection,
+        schedules::ChainSchedules,
     },
     genesis::ChainSpec,
     receipts::Receipt,
@@ -20,11 +20,11 @@ use crate::{
 
 /// The result of [`reexecute_block`].
 #[derive(Debug)]
-pub struct Reexecuted {
+pub struct ReexecutedBlock {
     /// The block's changes, with stale storage roots.
     pub diff: StateDiff,
     /// At least the accounts and slots that the block creates.
-    pub created: BTreeSet<Key>,
+    pub created_keys: BTreeSet<Key>,
     /// Its receipts, not yet compared with the header.
     pub receipts: Vec<Receipt>,
 }
@@ -39,15 +39,15 @@ pub fn reexecute_block(
     spec: &ChainSpec,
     block: &Block,
     state: &dyn FlatState,
-) -> Result<Reexecuted, ExecutionError> {
+) -> Result<ReexecutedBlock, ExecutionError> {
     let header = &block.header;
-    let schedules = Schedules::read(spec, state)?;
+    let schedules = ChainSchedules::read(spec, state)?;
     let rules = schedules.rules_of(spec, header)?;
     let writes = schedules
         .writes(spec, header.number, &block.requests)
-        .map_err(|fault| InvalidBlock::from(RequestFault::from(fault)))?;
+        .map_err(|fault| InvalidBlock::from(BlockRequestFault::from(fault)))?;
 
-    let mut run = Run::start(spec, (header, rules), state, &Unlimited)?;
+    let mut run = BlockExecution::start(spec, (header, rules), state, &NoTimeLimit)?;
     for (index, tx) in block.transactions.iter().enumerate() {
         // If a transaction is left out because of its logs, the check of the gas used fails below.
         run.transact(tx).map_err(|refusal| match refusal {
@@ -72,9 +72,9 @@ pub fn reexecute_block(
         created.extend(write.keys());
         write.apply(state, &mut diff)?;
     }
-    Ok(Reexecuted {
+    Ok(ReexecutedBlock {
         diff,
-        created,
+        created_keys: created,
         receipts: run.receipts,
     })
 }

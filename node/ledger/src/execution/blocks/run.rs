@@ -20,7 +20,7 @@ use crate::{
     },
     failures::Failure,
     genesis::ChainSpec,
-    permissions::Role,
+    permissions::AccountRole,
     receipts::{Receipt, log_bytes, stored_bytes},
     state::{FlatState, StateError},
     transaction::{Transaction, TransactionError},
@@ -31,7 +31,7 @@ use crate::{
 const MAX_KEYS_WITHOUT_TIME_CHECK: usize = 64;
 
 /// Whether an executed transaction is included in the block.
-pub(super) enum Inclusion {
+pub(super) enum TransactionInclusion {
     /// The transaction is included, and its effects stand.
     Included,
     /// The transaction is left out: the block's logs would be too long. The state is unchanged.
@@ -44,36 +44,36 @@ pub(super) enum Inclusion {
 }
 
 /// The transactions of one block being executed by one EVM.
-pub(super) struct Run<'a> {
+pub(super) struct BlockExecution<'a> {
     evm: Evm<'a>,
-    progress: Progress,
+    progress: ExecutionProgress,
 }
 
-/// A [`Run`] without its EVM. It borrows nothing, so it can wait for more transactions.
-pub(super) struct SuspendedRun {
+/// A [`BlockExecution`] without its EVM. It borrows nothing, so it can wait for more transactions.
+pub(super) struct SuspendedExecution {
     state: DetachedBlockState,
-    progress: Progress,
+    progress: ExecutionProgress,
 }
 
 /// The result of all transactions of a block, before any root is computed.
-pub(super) struct FinishedRun<'a> {
+pub(super) struct FinishedExecution<'a> {
     pub(super) state: BlockState<'a>,
     pub(super) gas_used: u64,
     pub(super) receipts: Vec<Receipt>,
 }
 
 /// The limits of a block, and how much of them its transactions have used so far.
-struct Progress {
+struct ExecutionProgress {
     rules: BlockRules,
     base_fee: u64,
     gas_limit: u64,
     gas_used: u64,
     /// Gas of the calls to the account rules. It counts against the gas limit, but nobody pays.
-    rule_gas: u64,
+    account_rules_gas: u64,
     /// The limit on the logs of a block; `None` on chains of earlier releases.
     max_log_bytes: Option<u64>,
     /// Whether a transaction may lack a chain id.
-    allows_unprotected: bool,
+    allows_unprotected_txs: bool,
     log_bytes: u64,
     /// The limit on a block's receipts in the block log. This is not a rule of validity, so it is
     /// `None` unless the block is being built.
@@ -83,7 +83,7 @@ struct Progress {
     receipts: Vec<Receipt>,
     /// The changed keys for which time is reserved to compute the state root. It is `None` unless
     /// the block is being built.
-    reserved_keys: Option<BTreeSet<Key>>,
+    keys_with_reserved_time: Option<BTreeSet<Key>>,
 }
 
 /// An account, or one of its slots.
@@ -98,7 +98,7 @@ fn changed_keys(state: &EvmState) -> impl Iterator<Item = Key> {
     })
 }
 
-impl<'a> Run<'a> {
+impl<'a> BlockExecution<'a> {
     /// Creates the EVM of a block, and makes the system calls that precede its transactions.
     pub(super) fn start(
         spec: &ChainSpec,
@@ -110,19 +110,19 @@ impl<'a> Run<'a> {
         let mut evm = evm(cfg(spec, &rules), block_env(header), block_state, limit);
         begin_block(&mut evm, header)?;
 
-        let progress = Progress {
+        let progress = ExecutionProgress {
             rules,
             base_fee: header.base_fee_per_gas.unwrap_or_default(),
             gas_limit: header.gas_limit,
             gas_used: 0,
-            rule_gas: 0,
+            account_rules_gas: 0,
             max_log_bytes: spec.max_log_bytes,
-            allows_unprotected: spec.allows_unprotected,
+            allows_unprotected_txs: spec.allows_unprotected_txs,
             log_bytes: 0,
             max_receipt_bytes: None,
             stored_receipt_bytes: 0,
             receipts: Vec::new(),
-            reserved_keys: None,
+            keys_with_reserved_time: None,
         };
         Ok(Self { evm, progress })
     }
@@ -130,13 +130,13 @@ impl<'a> Run<'a> {
     /// Adds the limits that bind only the builder of a block: time for the roots, and room in the
     /// block log.
     pub(super) fn reserve_for_building(&mut self, spec: &ChainSpec) {
-        self.progress.reserved_keys = Some(BTreeSet::default());
+        self.progress.keys_with_reserved_time = Some(BTreeSet::default());
         self.progress.max_receipt_bytes = spec.block_limits().max_receipt_bytes();
     }
 
     /// Drops the EVM, which keeps nothing from one transaction to the next except in its state.
-    pub(super) fn suspend(self) -> SuspendedRun {
-        SuspendedRun {
+    pub(super) fn suspend(self) -> SuspendedExecution {
+        SuspendedExecution {
             state: self.evm.ctx.journaled_state.database.detach(),
             progress: self.progress,
         }
@@ -146,7 +146,7 @@ impl<'a> Run<'a> {
         // The call to the account rules for the last transaction may exceed the block's gas limit.
         // Otherwise a transaction that asks for all the gas of a block could never be included.
         let progress = &self.progress;
-        (progress.gas_limit - progress.gas_used).saturating_sub(progress.rule_gas)
+        (progress.gas_limit - progress.gas_used).saturating_sub(progress.account_rules_gas)
     }
 
     /// Returns the bytes of logs so far.
@@ -159,20 +159,23 @@ impl<'a> Run<'a> {
         let role = if self.progress.rules.params.requires_account_roles {
             permit(&mut self.evm, tx.sender(), tx.is_create())?
         } else {
-            Role::default()
+            AccountRole::default()
         };
         let Some(contract) = account_rules::contract_for(&self.progress.rules.params, role) else {
             return Ok(());
         };
 
         let check = account_rules::call(&mut self.evm, contract, tx)?;
-        self.progress.rule_gas += check.gas_used;
+        self.progress.account_rules_gas += check.gas_used;
         check.verdict.map_err(EvmRejection::Transaction)
     }
 
-    /// Executes one transaction whose gas limit is not above [`Run::gas_left`].
-    pub(super) fn transact(&mut self, tx: &Transaction) -> Result<Inclusion, EvmRejection> {
-        if !self.progress.allows_unprotected && !tx.is_protected() {
+    /// Executes one transaction whose gas limit is not above [`BlockExecution::gas_left`].
+    pub(super) fn transact(
+        &mut self,
+        tx: &Transaction,
+    ) -> Result<TransactionInclusion, EvmRejection> {
+        if !self.progress.allows_unprotected_txs && !tx.is_protected() {
             return Err(EvmRejection::Transaction(
                 TransactionError::NotReplayProtected,
             ));
@@ -203,7 +206,7 @@ impl<'a> Run<'a> {
         if let Some(limit) = self.progress.max_log_bytes
             && self.progress.log_bytes.saturating_add(bytes) > limit
         {
-            return Ok(Inclusion::LogsDoNotFit { bytes, limit });
+            return Ok(TransactionInclusion::LogsDoNotFit { bytes, limit });
         }
 
         let receipt_bytes = self
@@ -213,7 +216,7 @@ impl<'a> Run<'a> {
         if let Some(limit) = self.progress.max_receipt_bytes
             && self.progress.stored_receipt_bytes + receipt_bytes > limit
         {
-            return Ok(Inclusion::LogsDoNotFit {
+            return Ok(TransactionInclusion::LogsDoNotFit {
                 bytes: receipt_bytes,
                 limit,
             });
@@ -229,13 +232,13 @@ impl<'a> Run<'a> {
         let receipt = Receipt::new(tx, self.progress.base_fee, gas, (success, logs));
         self.progress.receipts.push(Receipt { failure, ..receipt });
         self.progress.gas_used += gas_used;
-        Ok(Inclusion::Included)
+        Ok(TransactionInclusion::Included)
     }
 
     /// Reserves time for a transaction's share of the roots. Each key counts once, however often
     /// the block changes it.
     fn reserve_root_time(&mut self, state: &EvmState) -> Result<(), EvmRejection> {
-        let Some(reserved_keys) = &mut self.progress.reserved_keys else {
+        let Some(reserved_keys) = &mut self.progress.keys_with_reserved_time else {
             return Ok(());
         };
 
@@ -256,7 +259,7 @@ impl<'a> Run<'a> {
     }
 }
 
-impl SuspendedRun {
+impl SuspendedExecution {
     /// Continues with a new EVM. `header` and `state` must be those with which the run started.
     pub(super) fn resume<'a>(
         self,
@@ -264,14 +267,14 @@ impl SuspendedRun {
         header: &Header,
         state: &'a dyn FlatState,
         limit: &'a dyn TimeLimit,
-    ) -> Run<'a> {
+    ) -> BlockExecution<'a> {
         let Self {
             state: detached,
             progress,
         } = self;
         let cfg = cfg(spec, &progress.rules);
         let evm = evm(cfg, block_env(header), detached.attach(state), limit);
-        Run { evm, progress }
+        BlockExecution { evm, progress }
     }
 
     /// Ends the run by paying the block's reward to its miner, and the base fees too if the miner
@@ -280,7 +283,7 @@ impl SuspendedRun {
         self,
         state: &dyn FlatState,
         miner: Address,
-    ) -> Result<FinishedRun<'_>, StateError> {
+    ) -> Result<FinishedExecution<'_>, StateError> {
         let progress = self.progress;
         let params = &progress.rules.params;
         let base_fees = match params.fee_recipient {
@@ -290,7 +293,7 @@ impl SuspendedRun {
 
         let mut state = self.state.attach(state);
         state.credit(miner, base_fees + U256::from(params.block_reward.0))?;
-        Ok(FinishedRun {
+        Ok(FinishedExecution {
             state,
             gas_used: progress.gas_used,
             receipts: progress.receipts,

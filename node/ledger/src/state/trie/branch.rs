@@ -6,11 +6,11 @@ use alloy_trie::{Nibbles, TrieMask, nodes::RlpNode};
 use super::{common_nibbles, prefix_of, range_of};
 use crate::state::StateError;
 
-/// Position of a [`Branch`].
+/// Position of a [`TrieBranch`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BranchKey {
     /// The account whose storage trie it belongs to; `None` in the trie of accounts.
-    pub account: Option<B256>,
+    pub storage_trie_account: Option<B256>,
     /// The prefix of the keys below.
     pub prefix: Nibbles,
 }
@@ -19,7 +19,10 @@ impl BranchKey {
     /// Returns the position whose prefix is the first `nibbles` nibbles of `key`.
     pub fn above(account: Option<B256>, key: &B256, nibbles: usize) -> Self {
         let prefix = prefix_of(key, nibbles);
-        Self { account, prefix }
+        Self {
+            storage_trie_account: account,
+            prefix,
+        }
     }
 
     /// Returns the position under which lie exactly the keys from `first` to `last`, if there is
@@ -38,7 +41,7 @@ impl BranchKey {
     /// number of nibbles in the prefix, and the prefix with two nibbles per byte.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(65);
-        if let Some(account) = self.account {
+        if let Some(account) = self.storage_trie_account {
             out.extend_from_slice(account.as_slice());
         }
         // A prefix is shorter than a key, which has 64 nibbles.
@@ -50,9 +53,9 @@ impl BranchKey {
 
 /// A child node of a branch.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Child {
+pub struct BranchChild {
     /// The number of leaves below.
-    pub leaves: u64,
+    pub leaf_count: u64,
     /// The node as it appears in the branch node above: its hash, or itself if it is shorter than
     /// that.
     pub node: RlpNode,
@@ -61,44 +64,47 @@ pub struct Child {
 /// The nodes one nibble below a prefix. If there is only one, the Merkle Patricia trie has no
 /// branch node at this position, but an extension node that passes through it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Branch {
-    mask: TrieMask,
-    children: Box<[Child]>,
+pub struct TrieBranch {
+    child_mask: TrieMask,
+    children: Box<[BranchChild]>,
 }
 
-impl Branch {
-    pub(crate) fn new(children: impl IntoIterator<Item = (u8, Child)>) -> Self {
+impl TrieBranch {
+    pub(crate) fn new(children: impl IntoIterator<Item = (u8, BranchChild)>) -> Self {
         let mut mask = TrieMask::default();
         let children = children.into_iter().map(|(nibble, child)| {
             mask.set_bit(nibble);
             child
         });
         let children = children.collect();
-        Self { mask, children }
+        Self {
+            child_mask: mask,
+            children,
+        }
     }
 
     /// Returns the number of leaves below.
-    pub fn leaves(&self) -> u64 {
-        self.children.iter().map(|child| child.leaves).sum()
+    pub fn leaf_count(&self) -> u64 {
+        self.children.iter().map(|child| child.leaf_count).sum()
     }
 
     /// Returns the children with their nibbles, in ascending order.
-    pub fn children(&self) -> impl ExactSizeIterator<Item = (u8, &Child)> {
-        self.mask.iter().zip(&self.children)
+    pub fn children(&self) -> impl ExactSizeIterator<Item = (u8, &BranchChild)> {
+        self.child_mask.iter().zip(&self.children)
     }
 
     /// Returns the child at this nibble.
-    pub fn child(&self, nibble: u8) -> Option<&Child> {
+    pub fn child(&self, nibble: u8) -> Option<&BranchChild> {
         // Only existing children are stored, so the index is the number of lower bits in the mask.
-        let lower_bits = self.mask.get() & ((1 << nibble) - 1);
+        let lower_bits = self.child_mask.get() & ((1 << nibble) - 1);
         self.children
             .get(lower_bits.count_ones() as usize)
-            .filter(|_| self.mask.is_bit_set(nibble))
+            .filter(|_| self.child_mask.is_bit_set(nibble))
     }
 
     /// Returns the size in memory, in bytes.
     pub fn size(&self) -> usize {
-        size_of::<Self>() + self.children.len() * size_of::<Child>()
+        size_of::<Self>() + self.children.len() * size_of::<BranchChild>()
     }
 
     /// Encodes the branch for a store. After the mask of the nibbles, each child has its number of
@@ -106,9 +112,9 @@ impl Branch {
     /// bytes, without its RLP prefix.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(2 + self.children.len() * 36);
-        out.extend_from_slice(&self.mask.get().to_be_bytes());
+        out.extend_from_slice(&self.child_mask.get().to_be_bytes());
         for child in &self.children {
-            let mut leaves = child.leaves;
+            let mut leaves = child.leaf_count;
             while leaves > 0x7f {
                 out.push(leaves as u8 | 0x80);
                 leaves >>= 7;
@@ -123,7 +129,7 @@ impl Branch {
         out
     }
 
-    /// Decodes the output of [`Branch::encode`].
+    /// Decodes the output of [`TrieBranch::encode`].
     ///
     /// # Errors
     /// When the bytes are anything else.
@@ -157,11 +163,14 @@ impl Branch {
                 1..32 => RlpNode::from_raw(node)?,
                 _ => return None,
             };
-            children.push(Child { leaves, node });
+            children.push(BranchChild {
+                leaf_count: leaves,
+                node,
+            });
         }
 
         (rest.is_empty() && !children.is_empty()).then(|| Self {
-            mask,
+            child_mask: mask,
             children: children.into(),
         })
     }

@@ -5,7 +5,7 @@ use alloy_trie::Nibbles;
 
 use super::{
     BUCKET_LEAVES, Leaf, StoredTrie, Value, child_prefix, common_nibbles,
-    hasher::Hasher,
+    hasher::TrieNodeHasher,
     nibble, prefix_of, read_branch, read_bucket,
     update::{Subtrie, read_subtrie},
 };
@@ -39,7 +39,7 @@ pub(in crate::state) fn prove<V: Value>(
     loop {
         if branch.children().len() > 1 {
             if prefix.len() > depth {
-                proof.push_extension(trie, &prefix, branch.leaves(), depth)?;
+                proof.push_extension(trie, &prefix, branch.leaf_count(), depth)?;
             }
             let nodes = branch
                 .children()
@@ -53,14 +53,14 @@ pub(in crate::state) fn prove<V: Value>(
         let Some(child) = branch.child(nibble) else {
             if branch.children().len() == 1 {
                 // The extension node that passes through here leads away from the key.
-                proof.push_extension(trie, &prefix, branch.leaves(), depth)?;
+                proof.push_extension(trie, &prefix, branch.leaf_count(), depth)?;
             }
             return Ok(proof.nodes);
         };
 
         prefix = child_prefix(&prefix, nibble);
         debug_assert!(path.starts_with(&prefix));
-        if child.leaves <= BUCKET_LEAVES {
+        if child.leaf_count <= BUCKET_LEAVES {
             proof.push_bucket(&read_bucket(trie, &prefix)?, depth, key);
             return Ok(proof.nodes);
         }
@@ -71,7 +71,7 @@ pub(in crate::state) fn prove<V: Value>(
 #[derive(Default)]
 struct ProofBuilder {
     nodes: Vec<Bytes>,
-    hasher: Hasher,
+    hasher: TrieNodeHasher,
 }
 
 impl ProofBuilder {

@@ -9,15 +9,15 @@ use alloy_trie::{EMPTY_ROOT_HASH, Nibbles, nodes::RlpNode};
 use axolotl_cores::Cores;
 
 use super::{
-    BUCKET_LEAVES, Branch, Child, Leaf, LeafChange, StoredTrie, Value, child_prefix,
-    common_nibbles, hasher::Hasher, nibble, prefix_of, read_branch, read_bucket,
+    BUCKET_LEAVES, BranchChild, Leaf, LeafChange, StoredTrie, TrieBranch, Value, child_prefix,
+    common_nibbles, hasher::TrieNodeHasher, nibble, prefix_of, read_branch, read_bucket,
 };
 use crate::state::StateError;
 
 pub(in crate::state) use self::ascending::StreamingTrie;
 
 /// A callback that receives each changed branch, or `None` for a branch to remove.
-pub(crate) type BranchSink<'a> = dyn FnMut(Nibbles, Option<Arc<Branch>>) + 'a;
+pub(crate) type BranchSink<'a> = dyn FnMut(Nibbles, Option<Arc<TrieBranch>>) + 'a;
 
 /// The number of changed keys that justifies another core. Processing them takes several times as
 /// long as starting a thread.
@@ -27,9 +27,9 @@ pub(in crate::state) const KEYS_PER_CORE: usize = 64;
 pub(in crate::state) struct TrieUpdate {
     pub(in crate::state) root: B256,
     /// The branches that changed; `None` for one that is to be removed.
-    pub(in crate::state) branches: Vec<(Nibbles, Option<Arc<Branch>>)>,
+    pub(in crate::state) changed_branches: Vec<(Nibbles, Option<Arc<TrieBranch>>)>,
     /// The previous values of the changed branches that were stored before.
-    pub(in crate::state) replaced: Vec<(Nibbles, Arc<Branch>)>,
+    pub(in crate::state) replaced_branches: Vec<(Nibbles, Arc<TrieBranch>)>,
 }
 
 /// Applies changes, ascending by key, to a trie.
@@ -43,12 +43,12 @@ pub(in crate::state) fn update<V: Value>(
 ) -> Result<TrieUpdate, StateError> {
     let mut branches = Vec::new();
     let mut changed = |prefix, branch| branches.push((prefix, branch));
-    let mut update = Updater::new(trie, &mut changed);
+    let mut update = TrieUpdater::new(trie, &mut changed);
 
     let root = Nibbles::new();
     let after = match trie.branch(&root)? {
         Some(branch) if changes.is_empty() => {
-            read_subtrie(trie, root, branch.leaves(), &mut update.hasher)?
+            read_subtrie(trie, root, branch.leaf_count(), &mut update.hasher)?
         }
         Some(branch) => update.update_branch(root, branch, changes, cores)?,
         None => update.update_bucket(root, read_bucket(trie, &root)?, changes)?,
@@ -56,8 +56,8 @@ pub(in crate::state) fn update<V: Value>(
 
     Ok(TrieUpdate {
         root: after.root(&mut update.hasher),
-        replaced: update.replaced,
-        branches,
+        replaced_branches: update.replaced_branches,
+        changed_branches: branches,
     })
 }
 
@@ -69,7 +69,7 @@ pub(crate) fn built_node<V: Value>(
     leaves: &[Leaf<V>],
     changed: &mut BranchSink<'_>,
 ) -> Option<RlpNode> {
-    let mut update = Updater::new(&EmptyTrie, changed);
+    let mut update = TrieUpdater::new(&EmptyTrie, changed);
     let built = update.build(*prefix, leaves);
     let built = built.expect("nothing is read where all leaves are given");
     built.node(prefix.len(), &mut update.hasher)
@@ -78,7 +78,7 @@ pub(crate) fn built_node<V: Value>(
 /// Returns the branch node at `path` over at least two nodes, as it appears in the branch node
 /// above when its own path begins after `depth` nibbles.
 pub(crate) fn branch_node(path: &Nibbles, nodes: &[(u8, RlpNode)], depth: usize) -> RlpNode {
-    let mut hasher = Hasher::default();
+    let mut hasher = TrieNodeHasher::default();
     let node = hasher.branch(nodes.iter().map(|(nibble, node)| (*nibble, node)));
     if path.len() == depth {
         return node;
@@ -90,7 +90,7 @@ pub(crate) fn branch_node(path: &Nibbles, nodes: &[(u8, RlpNode)], depth: usize)
 struct EmptyTrie;
 
 impl<V> StoredTrie<V> for EmptyTrie {
-    fn branch(&self, _: &Nibbles) -> Result<Option<Arc<Branch>>, StateError> {
+    fn branch(&self, _: &Nibbles) -> Result<Option<Arc<TrieBranch>>, StateError> {
         Ok(None)
     }
 
@@ -115,7 +115,7 @@ pub(super) enum Subtrie<V> {
 
 impl<V: Value> Subtrie<V> {
     /// Builds the subtrie over all leaves under a prefix, which must ascend.
-    pub(super) fn of_bucket(leaves: &[Leaf<V>], hasher: &mut Hasher) -> Self {
+    pub(super) fn of_bucket(leaves: &[Leaf<V>], hasher: &mut TrieNodeHasher) -> Self {
         match leaves {
             [] => Self::Empty,
             [leaf] => Self::Leaf(leaf.clone()),
@@ -140,7 +140,7 @@ impl<V: Value> Subtrie<V> {
 
     /// Returns the reference to this part in its parent node, when its own path begins after
     /// `depth` nibbles.
-    pub(super) fn node(&self, depth: usize, hasher: &mut Hasher) -> Option<RlpNode> {
+    pub(super) fn node(&self, depth: usize, hasher: &mut TrieNodeHasher) -> Option<RlpNode> {
         match self {
             Self::Empty => None,
             Self::Leaf(leaf) => Some(hasher.leaf(leaf, depth)),
@@ -149,7 +149,7 @@ impl<V: Value> Subtrie<V> {
         }
     }
 
-    fn root(&self, hasher: &mut Hasher) -> B256 {
+    fn root(&self, hasher: &mut TrieNodeHasher) -> B256 {
         match self.node(0, hasher) {
             None => EMPTY_ROOT_HASH,
             Some(node) => node.as_hash().unwrap_or_else(|| keccak256(&node)),
@@ -160,34 +160,34 @@ impl<V: Value> Subtrie<V> {
 /// A child of a branch that is being rebuilt.
 enum RebuiltChild<'a, V> {
     /// The unchanged node.
-    Kept(&'a Child),
+    Kept(&'a BranchChild),
     Changed(Subtrie<V>),
 }
 
 impl<V: Value> RebuiltChild<'_, V> {
     fn leaves(&self) -> u64 {
         match self {
-            Self::Kept(child) => child.leaves,
+            Self::Kept(child) => child.leaf_count,
             Self::Changed(subtrie) => subtrie.leaves(),
         }
     }
 }
 
 /// Applies changes to a stored trie, and reports the branches that change.
-struct Updater<'a, 'b, V> {
+struct TrieUpdater<'a, 'b, V> {
     trie: &'a dyn StoredTrie<V>,
-    changed: &'a mut BranchSink<'b>,
-    replaced: Vec<(Nibbles, Arc<Branch>)>,
-    hasher: Hasher,
+    changed_branch_sink: &'a mut BranchSink<'b>,
+    replaced_branches: Vec<(Nibbles, Arc<TrieBranch>)>,
+    hasher: TrieNodeHasher,
 }
 
-impl<'a, 'b, V: Value> Updater<'a, 'b, V> {
+impl<'a, 'b, V: Value> TrieUpdater<'a, 'b, V> {
     fn new(trie: &'a dyn StoredTrie<V>, changed: &'a mut BranchSink<'b>) -> Self {
         Self {
             trie,
-            changed,
-            replaced: Vec::new(),
-            hasher: Hasher::default(),
+            changed_branch_sink: changed,
+            replaced_branches: Vec::new(),
+            hasher: TrieNodeHasher::default(),
         }
     }
 
@@ -195,7 +195,7 @@ impl<'a, 'b, V: Value> Updater<'a, 'b, V> {
     fn update_branch(
         &mut self,
         prefix: Nibbles,
-        branch: Arc<Branch>,
+        branch: Arc<TrieBranch>,
         changes: &[LeafChange<V>],
         cores: Cores,
     ) -> Result<Subtrie<V>, StateError> {
@@ -222,21 +222,21 @@ impl<'a, 'b, V: Value> Updater<'a, 'b, V> {
             let results = cores.map(&groups, |group| {
                 let mut branches = Vec::new();
                 let mut changed = |prefix, branch| branches.push((prefix, branch));
-                let mut update = Updater::new(trie, &mut changed);
+                let mut update = TrieUpdater::new(trie, &mut changed);
                 let after = update.update_child(prefix, &branch, group);
-                (after, update.replaced, branches)
+                (after, update.replaced_branches, branches)
             });
             for (group, (after, replaced, branches)) in groups.iter().zip(results) {
                 parts[child_index(group)] = Some(RebuiltChild::Changed(after?));
-                self.replaced.extend(replaced);
+                self.replaced_branches.extend(replaced);
                 for (prefix, branch) in branches {
-                    (self.changed)(prefix, branch);
+                    (self.changed_branch_sink)(prefix, branch);
                 }
             }
         }
 
         let joined = self.join(prefix, &mut parts, true);
-        self.replaced.push((prefix, branch));
+        self.replaced_branches.push((prefix, branch));
         joined
     }
 
@@ -244,14 +244,14 @@ impl<'a, 'b, V: Value> Updater<'a, 'b, V> {
     fn update_child(
         &mut self,
         prefix: Nibbles,
-        branch: &Branch,
+        branch: &TrieBranch,
         changes: &[LeafChange<V>],
     ) -> Result<Subtrie<V>, StateError> {
         let nibble = nibble(&changes[0].0, prefix.len());
         let below = child_prefix(&prefix, nibble);
         match branch.child(nibble) {
             None => self.update_bucket(below, Vec::new(), changes),
-            Some(child) if child.leaves <= BUCKET_LEAVES => {
+            Some(child) if child.leaf_count <= BUCKET_LEAVES => {
                 self.update_bucket(below, read_bucket(self.trie, &below)?, changes)
             }
             Some(_) => {
@@ -302,7 +302,10 @@ impl<'a, 'b, V: Value> Updater<'a, 'b, V> {
                 Some(RebuiltChild::Changed(subtrie)) => {
                     let node = subtrie.node(prefix.len() + 1, &mut self.hasher);
                     let leaves = subtrie.leaves();
-                    node.map(|node| Child { leaves, node })
+                    node.map(|node| BranchChild {
+                        leaf_count: leaves,
+                        node,
+                    })
                 }
             };
             children.extend(child.map(|child| (nibble, child)));
@@ -320,22 +323,23 @@ impl<'a, 'b, V: Value> Updater<'a, 'b, V> {
         } else {
             // With fewer than two children there is no branch node. The only child, if any, moves
             // up.
-            let part_of =
-                |(nibble, _): &(u8, Child)| Some((*nibble, parts[usize::from(*nibble)].take()?));
+            let part_of = |(nibble, _): &(u8, BranchChild)| {
+                Some((*nibble, parts[usize::from(*nibble)].take()?))
+            };
             match children.first().and_then(part_of) {
                 None => Subtrie::Empty,
                 Some((_, RebuiltChild::Changed(subtrie))) => subtrie,
                 Some((nibble, RebuiltChild::Kept(child))) => {
                     let below = child_prefix(&prefix, nibble);
-                    read_subtrie(self.trie, below, child.leaves, &mut self.hasher)?
+                    read_subtrie(self.trie, below, child.leaf_count, &mut self.hasher)?
                 }
             }
         };
 
         if leaves > BUCKET_LEAVES {
-            (self.changed)(prefix, Some(Arc::new(Branch::new(children))));
+            (self.changed_branch_sink)(prefix, Some(Arc::new(TrieBranch::new(children))));
         } else if has_stored_branch {
-            (self.changed)(prefix, None);
+            (self.changed_branch_sink)(prefix, None);
         }
         Ok(joined)
     }
@@ -346,7 +350,7 @@ pub(super) fn read_subtrie<V: Value>(
     trie: &dyn StoredTrie<V>,
     prefix: Nibbles,
     leaves: u64,
-    hasher: &mut Hasher,
+    hasher: &mut TrieNodeHasher,
 ) -> Result<Subtrie<V>, StateError> {
     if leaves <= BUCKET_LEAVES {
         return Ok(Subtrie::of_bucket(&read_bucket(trie, &prefix)?, hasher));

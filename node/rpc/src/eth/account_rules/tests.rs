@@ -11,9 +11,9 @@ fn sender(number: u8) -> Address {
 }
 
 #[test]
-fn a_refused_sender_waits_for_the_next_window_and_nobody_else_does() {
+fn a_sender_over_the_unpaid_gas_limit_is_blocked_for_one_window_and_others_are_not() {
     let now = Instant::now();
-    let mut unpaid = UnpaidGas::default();
+    let mut unpaid = UnpaidRuleGas::default();
     for _ in 0..3 {
         assert!(!unpaid.is_over_limit(now, sender(1), false, client(1)));
         unpaid.add(now, sender(1), client(1), MAX_RULE_GAS);
@@ -27,7 +27,7 @@ fn a_refused_sender_waits_for_the_next_window_and_nobody_else_does() {
 #[test]
 fn a_flood_of_new_senders_stops_only_new_senders_of_its_client() {
     let now = Instant::now();
-    let mut unpaid = UnpaidGas::default();
+    let mut unpaid = UnpaidRuleGas::default();
     for number in 0..20 {
         unpaid.add(now, sender(number), client(1), MAX_RULE_GAS);
     }

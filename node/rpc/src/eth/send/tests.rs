@@ -9,7 +9,7 @@ use crate::{
 };
 
 #[test]
-fn admission_times_out_only_behind_the_first_burst() {
+fn only_transactions_beyond_the_burst_allowance_time_out_waiting_for_admission() {
     let mut builder = Builder::new_current_thread();
     builder.enable_all().max_blocking_threads(1);
     builder.build().unwrap().block_on(async {

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn reads_are_counted_until_they_are_taken() {
+fn taking_read_statistics_returns_rate_and_percentiles_and_resets_them() {
     let reads = ReadTimes::default();
     let second = Duration::from_secs(1);
     assert_eq!(reads.take(second), None);

@@ -31,7 +31,10 @@ fn a_record_that_claims_another_length_is_refused() {
         let mut stored = COMPRESSED.to_vec();
         stored[PLAIN_PREFIX_BYTES..][..4].copy_from_slice(&claimed.to_le_bytes());
         let read = BlockRecord::parse(stored);
-        assert!(matches!(read, Err(RecordFault::Compression)), "{claimed}");
+        assert!(
+            matches!(read, Err(BlockRecordFault::Compression)),
+            "{claimed}"
+        );
     }
 }
 

@@ -9,7 +9,7 @@ use axolotl_large_genesis::{
     staged::{GENESIS_FILE, SUMMARY_FILE, complete},
 };
 use axolotl_ledger::{
-    Issue, TemplateError,
+    GenesisFieldIssue, TemplateError,
     permissions::{PERMISSIONS_ADDRESS, permissions_code},
 };
 use serde_json::{Value, json};
@@ -46,7 +46,7 @@ fn streamed(document: &Value) -> Result<TemplateFile, GenesisFileFault> {
 }
 
 #[test]
-fn a_staged_template_gives_the_same_genesis_as_one_in_memory() {
+fn a_genesis_template_streamed_through_disk_gives_the_same_genesis_as_in_memory() {
     let directory = tempfile::tempdir().unwrap();
     let (directory, text) = (directory.path(), format!("{:#}", document()));
     let path = directory.join("chain.json");
@@ -113,5 +113,5 @@ fn private_keys_and_roles_without_effect_are_refused() {
     else {
         panic!("the roles are accepted");
     };
-    assert_eq!(refusals[0].issue, Issue::RolesOff);
+    assert_eq!(refusals[0].issue, GenesisFieldIssue::RolesOff);
 }

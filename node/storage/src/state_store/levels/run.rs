@@ -7,18 +7,18 @@ pub(in crate::state_store) type RawEntry<'a> = (&'a [u8], &'a [u8]);
 
 /// Entries on their way into a level, in any order.
 #[derive(Default)]
-pub(in crate::state_store) struct Run {
+pub(in crate::state_store) struct LevelEntryBatch {
     buffer: Vec<u8>,
     /// For each entry, the start of its key, the start of its value, and its end.
-    offsets: Vec<[usize; 3]>,
+    entry_offsets: Vec<[usize; 3]>,
 }
 
-impl Run {
+impl LevelEntryBatch {
     pub(in crate::state_store) fn push(&mut self, key: &[u8], value: &[u8]) {
         let start = self.buffer.len();
         self.buffer.extend_from_slice(key);
         self.buffer.extend_from_slice(value);
-        self.offsets
+        self.entry_offsets
             .push([start, start + key.len(), self.buffer.len()]);
     }
 
@@ -34,7 +34,7 @@ impl Run {
     }
 
     pub(super) fn len(&self) -> usize {
-        self.offsets.len()
+        self.entry_offsets.len()
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -42,13 +42,13 @@ impl Run {
     }
 
     pub(super) fn entries(&self) -> impl DoubleEndedIterator<Item = RawEntry<'_>> {
-        self.offsets
+        self.entry_offsets
             .iter()
             .map(|&[key, value, end]| (&self.buffer[key..value], &self.buffer[value..end]))
     }
 }
 
-impl<K: AsRef<[u8]>, V: AsRef<[u8]>> FromIterator<(K, V)> for Run {
+impl<K: AsRef<[u8]>, V: AsRef<[u8]>> FromIterator<(K, V)> for LevelEntryBatch {
     fn from_iter<I: IntoIterator<Item = (K, V)>>(entries: I) -> Self {
         let mut run = Self::default();
         for (key, value) in entries {

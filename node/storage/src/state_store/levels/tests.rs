@@ -89,7 +89,7 @@ proptest! {
 
 /// This is what levels are for: a commit rewrites few pages of a large table.
 #[test]
-fn a_commit_changes_a_narrow_range_of_a_large_table() {
+fn a_commit_writes_to_only_a_narrow_key_range_of_a_large_table() {
     const ADDED: u64 = 50;
     let (database, capacities) = (database(), [100, 1_600, u64::MAX, u64::MAX]);
     let mut before = BTreeSet::new();
@@ -107,7 +107,7 @@ fn a_commit_changes_a_narrow_range_of_a_large_table() {
 }
 
 #[test]
-fn runs_leave_full_pages_and_sparse_entries_are_found_too() {
+fn bulk_commits_fill_pages_to_90_percent_and_every_entry_stays_readable() {
     let (database, capacities) = (database(), [4_000, u64::MAX, u64::MAX, u64::MAX]);
     for first in (0..40_000).step_by(2_000) {
         commit(

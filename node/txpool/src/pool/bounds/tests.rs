@@ -2,7 +2,7 @@ use axolotl_common::limits::DEFAULT_GAS_LIMIT;
 
 use super::*;
 use crate::{
-    Added, TxPoolError, TxPoolLimits,
+    AddTransactionOutcome, TxPoolError, TxPoolLimits,
     heavy_senders::HEAVY_PLACES,
     test_chain::GWEI,
     tests::{BASE_FEE, limits, rich, tx},
@@ -12,12 +12,17 @@ fn transfer(from: u8, nonce: u64) -> Tx {
     tx(from, nonce, 9 * GWEI, GWEI)
 }
 
-fn add(pool: &mut Pool, origin: TxOrigin, from: u8, nonce: u64) -> Result<Added, TxPoolError> {
+fn add(
+    pool: &mut Pool,
+    origin: TxOrigin,
+    from: u8,
+    nonce: u64,
+) -> Result<AddTransactionOutcome, TxPoolError> {
     pool.add(transfer(from, nonce), origin, rich(0))
 }
 
 #[test]
-fn clients_that_send_on_after_a_refusal_do_not_fill_the_pool() {
+fn client_transactions_behind_a_nonce_gap_cannot_fill_the_pool() {
     // Four places for executable transactions, and four for others.
     let mut pool = Pool::new(limits(16), BASE_FEE);
     for nonce in 1..=4 {
@@ -70,14 +75,14 @@ fn only_old_transactions_behind_a_gap_expire() {
     assert_eq!(reason, Some(DropReason::Expired));
     pool.expire(3 * QUEUED_TTL);
     assert_eq!(pool.by_arrival(), [transfer(0, 0)]);
-    assert_eq!(pool.stats().executable, 1);
+    assert_eq!(pool.stats().executable_count, 1);
 }
 
 #[test]
-fn the_room_follows_the_gas_limit_within_the_memory() {
+fn pool_capacity_scales_with_the_gas_limit_up_to_the_memory_limit() {
     let fixed = limits(16);
     let growing = TxPoolLimits {
-        growth_bytes: 2 * fixed.max_bytes,
+        max_growth_bytes: 2 * fixed.max_bytes,
         ..fixed
     };
     let [mut fixed, mut growing] = [fixed, growing].map(|limits| Pool::new(limits, BASE_FEE));
@@ -91,11 +96,14 @@ fn the_room_follows_the_gas_limit_within_the_memory() {
         let gas_limit = DEFAULT_GAS_LIMIT * percent / 100;
         growing.follow_gas_limit(gas_limit);
         assert_eq!(
-            (growing.room().places, growing.limits.max_count),
+            (
+                growing.room().client_tx_capacity,
+                growing.effective_limits.max_transactions
+            ),
             (places, max_count)
         );
         fixed.follow_gas_limit(gas_limit);
-        assert_eq!(fixed.room().places, 4);
+        assert_eq!(fixed.room().client_tx_capacity, 4);
     }
 }
 
@@ -121,7 +129,7 @@ fn fill(pool: &mut Pool, origin: TxOrigin, from: u8, first: u64) -> usize {
 }
 
 #[test]
-fn a_flood_at_one_price_shuts_out_no_other_address() {
+fn a_flood_of_equally_priced_transactions_from_one_ip_does_not_lock_out_another() {
     for senders in [1, 2, 7, 200] {
         let mut pool = roomy();
         let flooded: usize = (0..senders)
@@ -140,7 +148,7 @@ fn a_flood_at_one_price_shuts_out_no_other_address() {
 }
 
 #[test]
-fn senders_above_their_share_leave_the_reserve_to_others_at_their_address() {
+fn a_sender_above_its_quota_gets_no_reserved_slots_but_others_at_its_ip_do() {
     let mut pool = roomy();
     for (from, nonce) in (0..2).flat_map(|from| (0..40).map(move |nonce| (from, nonce))) {
         add(&mut pool, TxOrigin::Peer, from, nonce).unwrap();
@@ -150,14 +158,14 @@ fn senders_above_their_share_leave_the_reserve_to_others_at_their_address() {
 }
 
 #[test]
-fn senders_of_heavy_transactions_share_a_small_bound() {
+fn senders_of_slow_transactions_share_a_small_quota_of_pool_slots() {
     let mut pool = Pool::new(TxPoolLimits::default(), BASE_FEE);
     for from in 0..2 {
         add(&mut pool, at(1), from, 0).unwrap();
     }
     // This node found one heavy, and a leader the other.
     pool.mark_heavy(&transfer(0, 0).hash());
-    pool.bound_sender_of(&transfer(1, 0).hash());
+    pool.limit_heavy_sender(&transfer(1, 0).hash());
     let share = HEAVY_PLACES / 2;
     for from in 0..2 {
         assert_eq!(fill(&mut pool, at(1), from, 1), share - 1);

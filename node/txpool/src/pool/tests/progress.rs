@@ -35,12 +35,12 @@ proptest! {
 
     /// Queued transactions exhaust the sender's limit, its balance, or the pool's memory.
     #[test]
-    fn the_next_nonce_of_an_account_makes_progress(
+    fn an_accounts_next_nonce_is_admitted_even_when_queued_transactions_exhaust_the_limits(
         sends in proptest::collection::vec((0..3u8, 0..8u64, 0..3usize, any::<bool>()), 0..60),
         affordable in 1..8u64,
         kilobytes in 0..3usize,
     ) {
-        let limits = TxPoolLimits { max_count: 12, max_bytes: 16_000, growth_bytes: 0, max_per_sender: 3, max_nonce_gap: 6 };
+        let limits = TxPoolLimits { max_transactions: 12, max_bytes: 16_000, max_growth_bytes: 0, max_per_sender: 3, max_nonce_gap: 6 };
         let mut pool = Pool::new(limits, BASE_FEE);
         let state = SenderState { balance: U256::from(affordable * GAS * BASE_FEE), ..rich(0) };
         let mut states = (0..3).map(|from| (signer(from).address(), state)).collect();
@@ -59,7 +59,7 @@ proptest! {
 }
 
 #[test]
-fn ten_thousand_in_any_order_become_final_when_refusals_are_retried() {
+fn ten_thousand_transactions_sent_out_of_nonce_order_are_all_mined_if_retried() {
     const COUNT: u64 = 10_000;
     let sender = signer(0).address();
     let descending: Vec<Tx> = (0..COUNT).rev().map(|nonce| sized(0, nonce, 0)).collect();

@@ -11,8 +11,8 @@ use crate::{
     cluster::Cluster,
     features::history::{
         expiry,
-        retention::Retention,
-        types::{KeptData, KeptFor, KeptStep, Release},
+        retention::DataRetention,
+        types::{KeptData, KeptStep, Release, RetentionReason},
     },
     kernel::{
         membership::conduct::{LastUnheardValidatorReplacement, SWAP_INTERVAL},
@@ -289,7 +289,7 @@ fn only_valid_evidence_of_double_signing_marks_a_validator_as_failed() {
         })
         .collect();
     assert_eq!(failed, [false, false, true, false]);
-    let status = status::status(&state, AT, crate::views::status::Overview::default());
+    let status = status::status(&state, AT, crate::views::status::StatusOverview::default());
     let node = &status.nodes[&NodeId::numbered(3)];
     let code = node.voting_fault.as_ref().map(|symptom| symptom.code);
     assert_eq!(code, Some(VotingFaultCode::Equivocating));
@@ -312,8 +312,8 @@ pub(super) fn kept(state: &mut Cluster, change: impl FnOnce(&mut KeptData)) -> O
     };
     change(&mut data);
     let keep = state.kernel.rules.replaced_validator_data_ttl;
-    state.retention = Retention::restored([data].into_iter(), keep, 0);
-    planning::observe(state, AT, None).retained_data[0].step
+    state.retention = DataRetention::restored([data].into_iter(), keep, 0);
+    planning::observe(state, AT, None).retained_data[0].due_step
 }
 
 #[test]
@@ -347,7 +347,7 @@ fn a_node_that_leaves_runs_until_others_have_the_older_blocks() {
         .record
         .requested_departure = Some(DepartureKind::Drain);
     let serves = |state: &Cluster| {
-        let observed = planning::observe(state, AT, None).kernel;
+        let observed = planning::observe(state, AT, None).observed_cluster;
         let count = observed.nodes_serving_history.len() + observed.operator_removed_nodes.len();
         assert_eq!(count, 1, "{observed:?}");
         observed.nodes_serving_history.contains(&left)
@@ -384,7 +384,7 @@ fn a_removed_nodes_data_is_kept_for_the_retention_period_and_while_it_is_needed(
         state
     };
     let needs = |state: &Cluster| {
-        let shown = expiry::kept_shown(state, AT);
+        let shown = expiry::kept_data_status(state, AT);
         shown[0]
             .retention_reason
             .as_ref()
@@ -435,7 +435,7 @@ fn a_removed_nodes_data_is_kept_for_the_retention_period_and_while_it_is_needed(
     assert_eq!(needs(&state).as_deref(), Some("few_copies"));
     let label = NodeId::numbered(7);
     let refused = expiry::release(&state, &label, false, AT);
-    let why = KeptFor::FewCopies { have: 1, needed: 2 };
+    let why = RetentionReason::FewCopies { have: 1, needed: 2 };
     assert!(
         matches!(&refused, Err(crate::CallError::Refused(CallRefusal::DataNeeded { why: w, .. })) if *w == why),
         "{refused:?}"
@@ -497,7 +497,7 @@ fn a_node_with_the_same_label_as_a_running_validator_is_not_a_candidate() {
 }
 
 #[test]
-fn a_removed_node_that_comes_back_gets_no_seat() {
+fn a_removed_node_that_comes_back_is_not_a_candidate_for_the_validator_set() {
     let mut state = state(4);
     for i in 1..=5 {
         beat(&mut state, AT, i, 100);

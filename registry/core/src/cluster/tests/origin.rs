@@ -33,7 +33,7 @@ fn change_beats(state: &mut Cluster, change: impl Fn(&mut Heartbeat)) {
 }
 
 #[test]
-fn a_chain_with_a_nonzero_origin_awaits_its_first_block_until_it_passes_the_origin() {
+fn a_chain_with_a_genesis_above_height_0_awaits_its_first_block_until_it_passes_that_height() {
     let awaits = |state: &Cluster| {
         let inhibitors = inhibitors(&state.kernel, None, AT);
         inhibitors
@@ -70,7 +70,7 @@ fn no_halt_is_reported_while_the_validators_load_the_genesis() {
 }
 
 #[test]
-fn pruning_needs_full_copies_that_reach_back_to_the_origin() {
+fn pruning_needs_full_history_nodes_that_hold_the_first_block_after_a_nonzero_genesis() {
     let head = ORIGIN + 100;
     let permit = |oldest: u64| {
         let mut state = heard(head);
@@ -105,7 +105,7 @@ fn data_of_a_node_that_never_reported_is_kept_until_others_hold_every_block() {
             (data.oldest, data.head) = (Height(0), Height(head));
         });
         assert_eq!(step, expected.is_none().then_some(KeptStep::Erase));
-        let shown = expiry::kept_shown(&state, AT);
+        let shown = expiry::kept_data_status(&state, AT);
         let held_by = shown[0]
             .retention_reason
             .as_ref()

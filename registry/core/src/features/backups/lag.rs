@@ -19,7 +19,7 @@ pub(crate) struct ArchiveLag {
     /// When the lag was last measured, and its value then. `None` without a continuous backup.
     last_measured_lag: Option<(Now, Duration)>,
     newest_restorable_height: Option<Height>,
-    oldest_block: Option<Height>,
+    oldest_archived_height: Option<Height>,
     last_verified_block: Option<VerifiedArchiveBlock>,
     /// Whether blocks that were archived cannot be restored.
     has_lost_blocks: bool,
@@ -73,7 +73,7 @@ impl ArchiveLag {
 
             self.last_measured_lag = Some((at.now, lag));
             self.newest_restorable_height = Some(block.height);
-            self.oldest_block = progress.oldest_block;
+            self.oldest_archived_height = progress.oldest_block;
             self.last_verified_block = progress.last_verified_block;
         }
 
@@ -100,7 +100,9 @@ impl ArchiveLag {
     pub(crate) fn shown(&self, now: Now) -> Option<ArchiveStatus> {
         Some(ArchiveStatus {
             newest_restorable_height: self.newest_restorable_height,
-            oldest_block: self.newest_restorable_height.and(self.oldest_block),
+            oldest_block: self
+                .newest_restorable_height
+                .and(self.oldest_archived_height),
             lag_seconds: self.lag(now)?.as_secs(),
             last_verified_block: self.last_verified_block.clone(),
             timeline_too_active_to_disown: None,

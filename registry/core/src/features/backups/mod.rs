@@ -156,14 +156,14 @@ impl fmt::Display for BackupWarning {
 pub(crate) struct Backups {
     newest: NewestBackups,
     /// The cause of the last failure of each kind. The key is whether the attempt was state-only.
-    failures: BTreeMap<bool, String>,
+    last_failure_by_state_only: BTreeMap<bool, String>,
 }
 
 impl Backups {
     pub(crate) fn restored(newest: Option<NewestBackups>) -> Self {
         Self {
             newest: newest.unwrap_or_default(),
-            failures: BTreeMap::new(),
+            last_failure_by_state_only: BTreeMap::new(),
         }
     }
 
@@ -172,10 +172,10 @@ impl Backups {
     pub(crate) fn succeeded(&mut self, report: BackupSuccess, out: &mut EffectCollector) {
         let summary = report.backup;
         let newest_of_kind = if summary.state_only {
-            self.failures.remove(&true);
+            self.last_failure_by_state_only.remove(&true);
             &mut self.newest.state_only
         } else {
-            self.failures.clear();
+            self.last_failure_by_state_only.clear();
             &mut self.newest.full
         };
 
@@ -224,7 +224,7 @@ impl Backups {
     /// Records a failed attempt.
     pub(crate) fn failed(&mut self, state_only: bool, mut cause: String) {
         cause.truncate(cause.floor_char_boundary(MAX_TEXT_LEN));
-        self.failures.insert(state_only, cause);
+        self.last_failure_by_state_only.insert(state_only, cause);
     }
 
     /// Returns the newest backup of each kind.
@@ -259,7 +259,7 @@ impl Backups {
         });
 
         let failed = self
-            .failures
+            .last_failure_by_state_only
             .clone()
             .into_iter()
             .map(|(state_only, cause)| BackupWarning::BackupFailed { state_only, cause });

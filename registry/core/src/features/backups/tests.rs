@@ -50,7 +50,7 @@ fn codes(backups: &Backups, rules: BackupRules, hour: u64) -> Vec<&'static str> 
 }
 
 #[test]
-fn a_backup_is_overdue_by_the_time_of_its_start() {
+fn a_backup_is_overdue_once_the_last_one_started_longer_ago_than_the_maximum_age() {
     let required = BackupRules {
         max_age: Duration::from_secs(5 * 3_600),
         is_required: true,
@@ -77,7 +77,7 @@ fn a_failure_is_shown_until_the_next_success() {
     let mut backups = Backups::restored(None);
     backups.failed(false, "ệ".repeat(MAX_TEXT_LEN));
     assert_eq!(codes(&backups, BackupRules::DEFAULT, 1), ["backup_failed"]);
-    assert!(backups.failures[&false].len() <= MAX_TEXT_LEN);
+    assert!(backups.last_failure_by_state_only[&false].len() <= MAX_TEXT_LEN);
     succeed(&mut backups, 7, 2, 0);
     assert_eq!(codes(&backups, BackupRules::DEFAULT, 2), [""; 0]);
 }

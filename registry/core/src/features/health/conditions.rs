@@ -13,7 +13,7 @@ use std::{collections::BTreeMap, sync::LazyLock};
 
 use axolotl_common::registry_api::{HealthCondition, Notice, Severity, StatusResponse};
 
-use super::warnings::Warning;
+use super::warnings::OperatorWarning;
 use crate::{
     features::{
         backups::BackupWarning,
@@ -44,7 +44,7 @@ pub fn catalogue(platform: Platform) -> Vec<HealthConditionDeclaration> {
         ChainFault::declarations(),
         RegistryFenceReason::declarations(platform),
         PlanWaitReason::declarations(),
-        Warning::declarations(platform),
+        OperatorWarning::declarations(platform),
         DiskWarning::declarations(),
         HistoryWarning::declarations(),
         BackupWarning::declarations(),

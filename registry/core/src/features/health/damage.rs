@@ -2,7 +2,7 @@
 
 use axolotl_common::{NodeId, registry_api::Heartbeat};
 
-use super::warnings::Warning;
+use super::warnings::OperatorWarning;
 use crate::{
     kernel::{
         frontier_sources::certificates::HeadContradiction, nodes::Node, recovery::Recovery,
@@ -20,7 +20,7 @@ pub(crate) fn warnings(
     state: &KernelState,
     recovery: &Recovery,
     at: ClockReadings,
-) -> Vec<Warning> {
+) -> Vec<OperatorWarning> {
     // An untrusted node needs only the join token to register, and must not be able to page anyone.
     let trusted_nodes = state
         .nodes
@@ -86,26 +86,26 @@ pub(crate) fn warnings(
     let has_store_lost_writes = recovery.durable().ballot_state.store_rollback_detected;
 
     let warnings = [
-        (!forked.is_empty()).then_some(Warning::ConflictingBlocks { nodes: forked }),
-        (!former_validators.is_empty()).then_some(Warning::FormerValidatorBack {
+        (!forked.is_empty()).then_some(OperatorWarning::ConflictingBlocks { nodes: forked }),
+        (!former_validators.is_empty()).then_some(OperatorWarning::FormerValidatorBack {
             nodes: former_validators,
         }),
-        lowest_unrepaired_block.map(|block| Warning::BlocksDamaged {
+        lowest_unrepaired_block.map(|block| OperatorWarning::BlocksDamaged {
             nodes: nodes_with_damage(false),
             platform: state.rules.platform,
             block,
         }),
-        (!repaired.is_empty()).then_some(Warning::BlocksRepaired { nodes: repaired }),
-        (seconds_ahead > MAX_HEAD_AHEAD_OF_CLOCK_S).then_some(Warning::HeadInFuture {
+        (!repaired.is_empty()).then_some(OperatorWarning::BlocksRepaired { nodes: repaired }),
+        (seconds_ahead > MAX_HEAD_AHEAD_OF_CLOCK_S).then_some(OperatorWarning::HeadInFuture {
             seconds: seconds_ahead,
         }),
-        first_expiry.map(|(expires_unix_s, _)| Warning::CertificateExpiring {
+        first_expiry.map(|(expires_unix_s, _)| OperatorWarning::CertificateExpiring {
             nodes: expiring_certificates
                 .map(|(_, node)| node.clone())
                 .collect(),
             time: rfc3339(expires_unix_s.saturating_mul(1_000)),
         }),
-        has_store_lost_writes.then_some(Warning::StoreLostWrites),
+        has_store_lost_writes.then_some(OperatorWarning::StoreLostWrites),
     ];
     warnings.into_iter().flatten().collect()
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use axolotl_common::Zone;
 
-use super::readiness::{Deployment, ServicePlacement};
+use super::readiness::{HealingDependencies, ServicePlacement};
 use crate::{
     Now,
     features::history::full_copies,
@@ -25,7 +25,7 @@ pub(crate) fn deployment<'a>(
     control: &ControlPlane,
     faults: impl Iterator<Item = Inhibitor>,
     now: Now,
-) -> Option<Deployment<'a>> {
+) -> Option<HealingDependencies<'a>> {
     let mut observed = snapshot::observe(state, now, fences::fence(state, recovery, now));
     observed.inhibitors.splice(..0, faults);
 
@@ -37,13 +37,13 @@ pub(crate) fn deployment<'a>(
         )
     });
 
-    Some(Deployment {
+    Some(HealingDependencies {
         recovery_view: snapshot::recovery_view_from(state, &observed, now, None)?,
         permits: OperationPermits::of(&snapshot::desired(state), &observed, now),
         observed,
         recovery,
-        registry: registry_placement(state, control),
-        store: store_placement(state, control),
+        registry_placement: registry_placement(state, control),
+        store_placement: store_placement(state, control),
         full_copies: copies_with_zones.collect(),
     })
 }
@@ -59,7 +59,10 @@ fn registry_placement(state: &KernelState, control: &ControlPlane) -> ServicePla
     if zones.is_empty() {
         zones.push(None);
     }
-    ServicePlacement { zones, needed: 1 }
+    ServicePlacement {
+        healthy_process_zones: zones,
+        required_processes: 1,
+    }
 }
 
 /// Returns where the voting members of etcd run, and how many of them make a quorum.
@@ -67,8 +70,8 @@ fn store_placement(state: &KernelState, control: &ControlPlane) -> ServicePlacem
     if control.etcd_members.is_empty() {
         let needed = usize::from(!control.replicas.is_empty());
         return ServicePlacement {
-            zones: vec![None],
-            needed,
+            healthy_process_zones: vec![None],
+            required_processes: needed,
         };
     }
 
@@ -79,8 +82,8 @@ fn store_placement(state: &KernelState, control: &ControlPlane) -> ServicePlacem
         EtcdMemberHealth::Down { .. } => None,
     });
     ServicePlacement {
-        zones: zones.collect(),
-        needed: voters.count() / 2 + 1,
+        healthy_process_zones: zones.collect(),
+        required_processes: voters.count() / 2 + 1,
     }
 }
 

@@ -7,7 +7,7 @@ use axolotl_common::{
     registry_api::{ChainHalt, CodedNotice, NodeState, Notice, OWNERS_MISSING},
 };
 
-use super::readiness::Deployment;
+use super::readiness::HealingDependencies;
 use crate::{
     Now,
     kernel::{
@@ -36,7 +36,7 @@ enum NotVotingCause {
 /// Returns the halt, if there is one.
 pub(crate) fn shown(
     state: &KernelState,
-    deployment: &Deployment<'_>,
+    deployment: &HealingDependencies<'_>,
     now: Now,
 ) -> Option<Box<ChainHalt>> {
     let mut halt = state.chain_progress.halt()?;
@@ -46,7 +46,7 @@ pub(crate) fn shown(
 
 /// Returns the most useful advice among the recovery's own, an inhibitor that keeps the registry
 /// from acting, and the remedy for the validators that do not vote.
-fn advice(state: &KernelState, deployment: &Deployment<'_>, now: Now) -> Notice {
+fn advice(state: &KernelState, deployment: &HealingDependencies<'_>, now: Now) -> Notice {
     let recovery = deployment.recovery.status();
     let recovery_advice = recovery.and_then(|shown| {
         let advice = shown.advice.as_ref()?;
@@ -105,7 +105,7 @@ fn advice(state: &KernelState, deployment: &Deployment<'_>, now: Now) -> Notice 
 }
 
 /// Returns the remedy for the first cause that applies to any validator.
-fn remedy(state: &KernelState, deployment: &Deployment<'_>, now: Now) -> HaltRemedy {
+fn remedy(state: &KernelState, deployment: &HealingDependencies<'_>, now: Now) -> HaltRemedy {
     let observed = &deployment.observed;
     let verdicts = state.liveness_verdicts(now);
 
@@ -136,8 +136,8 @@ fn remedy(state: &KernelState, deployment: &Deployment<'_>, now: Now) -> HaltRem
         .any(|verdict| !matches!(verdict.state, NodeState::Failed | NodeState::Stopped));
     let is_zone_down = |zone: &Zone| {
         let has_replica = deployment
-            .registry
-            .zones
+            .registry_placement
+            .healthy_process_zones
             .iter()
             .flatten()
             .any(|replica_zone| replica_zone == zone);

@@ -1,9 +1,9 @@
 //! Readiness: if these nodes or this zone vanished now, would the chain continue, recover by
 //! itself, or need an operator, and why?
 //!
-//! [`Deployment::without`] has no rules of its own. It asks the planner which operations are
+//! [`HealingDependencies::forecast_outage`] has no rules of its own. It asks the planner which operations are
 //! permitted and how many nodes may be added, and asks the recovery what would block it on the
-//! remaining nodes. Whatever cannot be known is reported as a [`Risk`] alongside the answer.
+//! remaining nodes. Whatever cannot be known is reported as a [`HealingRisk`] alongside the answer.
 
 use std::{collections::BTreeSet, fmt};
 
@@ -47,20 +47,20 @@ impl Outage<'_> {
 
 /// What an outage would cause.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Forecast {
+pub struct OutageForecast {
     /// Whether the chain continues, recovers, or needs a person.
-    pub loss: ZoneLossEffect,
+    pub effect: ZoneLossEffect,
     /// Validators that would still vote.
-    pub voting: usize,
+    pub remaining_voters: usize,
     /// Why a person would be needed, and what is unknown.
-    pub risks: Vec<Risk>,
+    pub risks: Vec<HealingRisk>,
 }
 
 /// What stands, or may stand, in the way of healing after an outage.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
-pub enum Risk {
+pub enum HealingRisk {
     /// Blocks continue, but seats stay empty.
     SeatsUnfilled {
         /// Seats for which no node is left, and none can be started.
@@ -86,7 +86,7 @@ pub enum Risk {
     Recovery(RecoverySummary),
 }
 
-impl fmt::Display for Risk {
+impl fmt::Display for HealingRisk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::SeatsUnfilled { seats } => write!(
@@ -108,7 +108,7 @@ impl fmt::Display for Risk {
     }
 }
 
-impl Forecast {
+impl OutageForecast {
     /// Returns the risks as the status shows them.
     pub fn reasons(&self) -> Vec<Notice> {
         self.risks.iter().map(Notice::from).collect()
@@ -119,9 +119,9 @@ impl Forecast {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ServicePlacement {
     /// The zone of each healthy process; `None` where the zone is unknown.
-    pub(crate) zones: Vec<Option<Zone>>,
+    pub(crate) healthy_process_zones: Vec<Option<Zone>>,
     /// How many processes the service needs in order to work.
-    pub(crate) needed: usize,
+    pub(crate) required_processes: usize,
 }
 
 impl ServicePlacement {
@@ -132,16 +132,20 @@ impl ServicePlacement {
         };
 
         let outside = self
-            .zones
+            .healthy_process_zones
             .iter()
             .flatten()
             .filter(|zone| Some(*zone) != lost)
             .count();
-        let unknown = self.zones.iter().filter(|zone| zone.is_none()).count();
+        let unknown = self
+            .healthy_process_zones
+            .iter()
+            .filter(|zone| zone.is_none())
+            .count();
 
-        if outside >= self.needed {
+        if outside >= self.required_processes {
             Some(true)
-        } else if outside + unknown < self.needed {
+        } else if outside + unknown < self.required_processes {
             Some(false)
         } else {
             None
@@ -150,20 +154,20 @@ impl ServicePlacement {
 }
 
 /// Everything that healing depends on, at one moment.
-pub struct Deployment<'a> {
+pub struct HealingDependencies<'a> {
     pub(crate) observed: ObservedCluster,
     pub(crate) permits: OperationPermits,
     pub(crate) recovery_view: RecoveryClusterView<'a>,
     pub(crate) recovery: &'a Recovery,
-    pub(crate) registry: ServicePlacement,
-    pub(crate) store: ServicePlacement,
+    pub(crate) registry_placement: ServicePlacement,
+    pub(crate) store_placement: ServicePlacement,
     /// The complete full copies, with their zones.
     pub(crate) full_copies: Vec<(NodeId, Option<Zone>)>,
 }
 
-impl Deployment<'_> {
+impl HealingDependencies<'_> {
     /// Returns what an outage would cause.
-    pub fn without(&self, outage: Outage<'_>) -> Forecast {
+    pub fn forecast_outage(&self, outage: Outage<'_>) -> OutageForecast {
         let voting = self
             .observed
             .seats
@@ -174,7 +178,7 @@ impl Deployment<'_> {
         let (loss, mut risks) = if self.recovery_view.awaits_heartbeats {
             (
                 ZoneLossEffect::Stop,
-                vec![Risk::Recovery(RecoverySummary::AwaitingHeartbeats)],
+                vec![HealingRisk::Recovery(RecoverySummary::AwaitingHeartbeats)],
             )
         } else if voting >= self.observed.current_quorum() {
             let risk = self
@@ -193,35 +197,35 @@ impl Deployment<'_> {
 
         let is_lost = |(node, zone): &(NodeId, Option<Zone>)| outage.hits(node, zone.as_ref());
         if !self.full_copies.is_empty() && self.full_copies.iter().all(is_lost) {
-            risks.push(Risk::FullCopiesLost);
+            risks.push(HealingRisk::FullCopiesLost);
         }
 
-        Forecast {
-            loss,
-            voting,
+        OutageForecast {
+            effect: loss,
+            remaining_voters: voting,
             risks,
         }
     }
 
     /// Returns why no registry would perform an operation.
-    fn obstacle(&self, operation: AutomaticOperation, outage: Outage<'_>) -> Option<Risk> {
-        if self.registry.survives(outage) == Some(false) {
-            return Some(Risk::RegistryLost);
+    fn obstacle(&self, operation: AutomaticOperation, outage: Outage<'_>) -> Option<HealingRisk> {
+        if self.registry_placement.survives(outage) == Some(false) {
+            return Some(HealingRisk::RegistryLost);
         }
-        if self.store.survives(outage) == Some(false) {
-            return Some(Risk::StoreQuorumLost);
+        if self.store_placement.survives(outage) == Some(false) {
+            return Some(HealingRisk::StoreQuorumLost);
         }
         self.permits
             .lasting_refusal(operation)
             .cloned()
-            .map(Risk::Refused)
+            .map(HealingRisk::Refused)
     }
 
     /// Returns a risk for each service whose survival depends on a zone that is unknown.
-    fn unknown_zone_risks(&self, outage: Outage<'_>) -> Vec<Risk> {
+    fn unknown_zone_risks(&self, outage: Outage<'_>) -> Vec<HealingRisk> {
         let services = [
-            (&self.registry, Risk::RegistryZoneUnknown),
-            (&self.store, Risk::StoreZoneUnknown),
+            (&self.registry_placement, HealingRisk::RegistryZoneUnknown),
+            (&self.store_placement, HealingRisk::StoreZoneUnknown),
         ];
         services
             .into_iter()
@@ -265,7 +269,7 @@ impl Deployment<'_> {
 
     /// Returns how many nodes the runtime would add. Lost nodes still count towards `MAX_NODES`, as
     /// they do while they are silent.
-    pub(crate) fn additions(&self, outage: Outage<'_>) -> usize {
+    pub(crate) fn addable_node_count(&self, outage: Outage<'_>) -> usize {
         if self.starts_nodes(outage) {
             self.observed.room_for_nodes(true)
         } else {
@@ -274,10 +278,10 @@ impl Deployment<'_> {
     }
 
     /// Returns the seats that would stay empty while the quorum holds.
-    fn unfilled_seats(&self, outage: Outage<'_>) -> Option<Risk> {
+    fn unfilled_seats(&self, outage: Outage<'_>) -> Option<HealingRisk> {
         // Room for one new node is enough: seats are handed over one at a time, and each replaced
         // node makes room for the next.
-        if self.additions(outage) > 0 {
+        if self.addable_node_count(outage) > 0 {
             return None;
         }
 
@@ -299,11 +303,11 @@ impl Deployment<'_> {
                 unfilled += 1;
             }
         }
-        (unfilled > 0).then_some(Risk::SeatsUnfilled { seats: unfilled })
+        (unfilled > 0).then_some(HealingRisk::SeatsUnfilled { seats: unfilled })
     }
 
     /// Returns what a recovery would wait for.
-    fn recovery_blocker(&self, outage: Outage<'_>) -> Option<Risk> {
+    fn recovery_blocker(&self, outage: Outage<'_>) -> Option<HealingRisk> {
         let (ready, joining): (Vec<_>, Vec<_>) = self
             .surviving_spares(outage)
             .into_iter()
@@ -323,12 +327,14 @@ impl Deployment<'_> {
 
         // Add placeholders for the spares that are still joining, and for the nodes that the
         // runtime would start.
-        let future_node_count = (joining.len() + self.additions(outage)).min(seats.len());
+        let future_node_count = (joining.len() + self.addable_node_count(outage)).min(seats.len());
         let future_nodes = (0..future_node_count as u64).map(future_node);
         view.nodes
             .extend(future_nodes.map(|node| (node.member.public_key, node)));
 
-        self.recovery.predict_blocker(&view).map(Risk::Recovery)
+        self.recovery
+            .predict_blocker(&view)
+            .map(HealingRisk::Recovery)
     }
 }
 

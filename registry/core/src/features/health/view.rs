@@ -16,8 +16,8 @@ use strum::VariantArray;
 
 use super::{
     halt,
-    readiness::{Deployment, Outage},
-    warnings::Warning,
+    readiness::{HealingDependencies, Outage},
+    warnings::OperatorWarning,
 };
 use crate::{
     Now,
@@ -35,7 +35,7 @@ use crate::{
 /// Returns the table of permitted actions, and what the loss of validators would cause.
 pub(crate) fn readiness(
     state: &KernelState,
-    deployment: &Deployment<'_>,
+    deployment: &HealingDependencies<'_>,
     plan: &Plan,
     now: Now,
 ) -> HealingReadiness {
@@ -54,7 +54,7 @@ pub(crate) fn readiness(
 }
 
 /// Returns why healing is off, or why a healing that is due waits for a person.
-fn healing_blockers(deployment: &Deployment<'_>, plan: &Plan) -> Vec<Notice> {
+fn healing_blockers(deployment: &HealingDependencies<'_>, plan: &Plan) -> Vec<Notice> {
     // The lack of a runtime does not block healing, because spares still take seats.
     let lasting_inhibitors = deployment
         .permits
@@ -86,7 +86,7 @@ fn healing_blockers(deployment: &Deployment<'_>, plan: &Plan) -> Vec<Notice> {
 
 /// Returns a forecast for the loss of each voting validator. If the quorum survives a single loss,
 /// one more forecast covers the smallest group whose loss it would not survive.
-fn loss_forecasts(deployment: &Deployment<'_>) -> Vec<NodeLossForecast> {
+fn loss_forecasts(deployment: &HealingDependencies<'_>) -> Vec<NodeLossForecast> {
     let observed = &deployment.observed;
     let Some(margin) = observed
         .voting_count()
@@ -96,10 +96,10 @@ fn loss_forecasts(deployment: &Deployment<'_>) -> Vec<NodeLossForecast> {
     };
 
     let loss_of = |nodes: Vec<NodeId>| {
-        let forecast = deployment.without(Outage::Nodes(&nodes));
+        let forecast = deployment.forecast_outage(Outage::Nodes(&nodes));
         NodeLossForecast {
             assumed_lost_nodes: nodes,
-            effect_of_loss: forecast.loss,
+            effect_of_loss: forecast.effect,
             operator_needed_reasons: forecast.reasons(),
         }
     };
@@ -125,7 +125,7 @@ fn loss_forecasts(deployment: &Deployment<'_>) -> Vec<NodeLossForecast> {
 }
 
 /// Returns what the loss of each zone means; `None` where no validator has a zone.
-pub(crate) fn zones(deployment: &Deployment<'_>) -> Option<ZonesStatus> {
+pub(crate) fn zones(deployment: &HealingDependencies<'_>) -> Option<ZonesStatus> {
     let observed = &deployment.observed;
     let mut validators_by_zone = BTreeMap::<Option<&Zone>, Vec<NodeId>>::new();
     for seat in &observed.seats {
@@ -141,12 +141,12 @@ pub(crate) fn zones(deployment: &Deployment<'_>) -> Option<ZonesStatus> {
     let zones: Vec<ZoneStatus> = validators_by_zone
         .into_iter()
         .map(|(zone, validators)| {
-            let forecast = deployment.without(Outage::Zone(zone));
+            let forecast = deployment.forecast_outage(Outage::Zone(zone));
             ZoneStatus {
                 zone: zone.cloned(),
                 validators,
-                voting_validators_elsewhere: forecast.voting,
-                effect_of_loss: forecast.loss,
+                voting_validators_elsewhere: forecast.remaining_voters,
+                effect_of_loss: forecast.effect,
                 operator_needed_reasons: forecast.reasons(),
             }
         })
@@ -175,7 +175,10 @@ pub(crate) fn zones(deployment: &Deployment<'_>) -> Option<ZonesStatus> {
 ///
 /// A chain in a single zone gets none, because it has no choice of where to place validators.
 /// Neither does a chain without a quorum, which has a more urgent problem.
-pub(crate) fn zone_warnings(deployment: &Deployment<'_>, zones: &[ZoneStatus]) -> Vec<Warning> {
+pub(crate) fn zone_warnings(
+    deployment: &HealingDependencies<'_>,
+    zones: &[ZoneStatus],
+) -> Vec<OperatorWarning> {
     let observed = &deployment.observed;
     let seat_count = observed.seats.len();
     let quorum = observed.current_quorum();
@@ -199,7 +202,7 @@ pub(crate) fn zone_warnings(deployment: &Deployment<'_>, zones: &[ZoneStatus]) -
         .min_by_key(|zone| Reverse(zone.validators.len()));
     let too_full = fullest_zone
         .filter(|zone| zone.validators.len() > seat_count - quorum)
-        .map(|zone| Warning::FullZone {
+        .map(|zone| OperatorWarning::FullZone {
             zone: zone.zone.clone(),
             validators: zone.validators.len(),
             n: seat_count,
@@ -211,7 +214,7 @@ pub(crate) fn zone_warnings(deployment: &Deployment<'_>, zones: &[ZoneStatus]) -
         .iter()
         .filter(|zone| zone.effect_of_loss == ZoneLossEffect::Stop)
         .filter_map(|zone| {
-            Some(Warning::ZoneAtRisk {
+            Some(OperatorWarning::ZoneAtRisk {
                 zone: zone.zone.clone(),
                 why: zone.operator_needed_reasons.first()?.clone(),
             })

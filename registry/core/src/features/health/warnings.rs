@@ -10,11 +10,11 @@ use axolotl_common::{
 use serde::Serialize;
 use strum::{IntoStaticStr, VariantNames};
 
-use super::readiness::Risk;
+use super::readiness::HealingRisk;
 use crate::{
     Now,
     cluster::Cluster,
-    features::{scaling::spare_reports, upgrades::setting::Drift},
+    features::{scaling::spare_reports, upgrades::setting::ReleaseDrift},
     kernel::{
         observe::{fences, refusals},
         recovery::Recovery,
@@ -32,7 +32,7 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
-pub enum Warning {
+pub enum OperatorWarning {
     /// Anybody may join.
     OpenRegistration,
     /// Other machines can call by plain HTTP.
@@ -170,7 +170,7 @@ pub enum Warning {
         fault: Notice,
     },
     /// The nodes do not run the release in the settings.
-    ReleaseDiffers(Drift),
+    ReleaseDiffers(ReleaseDrift),
     /// The active replica is the only one.
     NoStandby,
     /// Running nodes were started with settings that have changed since.
@@ -182,7 +182,7 @@ pub enum Warning {
     },
 }
 
-impl Warning {
+impl OperatorWarning {
     /// Declares each warning as a condition.
     pub fn declarations(platform: Platform) -> Vec<HealthConditionDeclaration> {
         let nodes = || vec![NodeId::numbered(1), NodeId::numbered(2)];
@@ -241,7 +241,7 @@ impl Warning {
                 .fails_strict()
                 .declare(&Self::ZoneAtRisk {
                     zone: Some(zone()),
-                    why: (&Risk::StoreQuorumLost).into(),
+                    why: (&HealingRisk::StoreQuorumLost).into(),
                 }),
             warning("AxolotlMaintenanceExpired")
                 .fails_check()
@@ -257,7 +257,7 @@ impl Warning {
             info.declare(&Self::AlertsUndelivered {
                 cause: "connection refused".to_owned(),
             }),
-            info.declare(&Self::ReleaseDiffers(Drift {
+            info.declare(&Self::ReleaseDiffers(ReleaseDrift {
                 release: "axolotl-node:0.7.0".to_owned(),
                 running: vec!["axolotl-node:0.6.0".to_owned()],
                 obstacle: None,
@@ -290,7 +290,7 @@ impl Warning {
     }
 }
 
-impl fmt::Display for Warning {
+impl fmt::Display for OperatorWarning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::CannotHeal { fault } => {
@@ -439,44 +439,45 @@ impl fmt::Display for Warning {
 #[derive(Debug, Default)]
 pub(crate) struct ShellReports {
     /// Why the last alert was not delivered, if it was not.
-    pub(crate) delivery_failure: Option<String>,
+    pub(crate) alert_delivery_failure: Option<String>,
     /// Running nodes that were started with other settings than the current ones.
-    pub(crate) stale_nodes: Vec<NodeId>,
+    pub(crate) nodes_with_stale_settings: Vec<NodeId>,
     /// The size in bytes of a message that the signer refuses although it signs short messages, and
     /// the signer's answer.
-    pub(crate) signer_limit: Option<(usize, Notice)>,
+    pub(crate) signer_size_refusal: Option<(usize, Notice)>,
     /// The replicas and their store.
-    pub(crate) control: ControlPlane,
+    pub(crate) control_plane: ControlPlane,
 }
 
 impl ShellReports {
     /// Returns a warning for each condition that holds.
-    pub(crate) fn warnings(&self, platform: Platform) -> impl Iterator<Item = Warning> {
+    pub(crate) fn warnings(&self, platform: Platform) -> impl Iterator<Item = OperatorWarning> {
         let undelivered = self
-            .delivery_failure
+            .alert_delivery_failure
             .clone()
-            .map(|cause| Warning::AlertsUndelivered { cause });
+            .map(|cause| OperatorWarning::AlertsUndelivered { cause });
         let signer_limited = self
-            .signer_limit
+            .signer_size_refusal
             .clone()
-            .map(|(bytes, fault)| Warning::SignerLimited { bytes, fault });
+            .map(|(bytes, fault)| OperatorWarning::SignerLimited { bytes, fault });
 
-        let nodes = self.stale_nodes.clone();
+        let nodes = self.nodes_with_stale_settings.clone();
         let stale_settings =
-            (!nodes.is_empty()).then_some(Warning::StaleSettings { nodes, platform });
+            (!nodes.is_empty()).then_some(OperatorWarning::StaleSettings { nodes, platform });
 
-        let no_standby = (self.control.replicas.len() == 1).then_some(Warning::NoStandby);
-        let etcd_members_down = self
-            .control
-            .etcd_members
-            .iter()
-            .filter_map(|member| match &member.health {
-                EtcdMemberHealth::Down { cause } => Some(Warning::StoreDegraded {
-                    member: member.name.clone(),
-                    cause: cause.clone(),
-                }),
-                EtcdMemberHealth::Up | EtcdMemberHealth::Unknown => None,
-            });
+        let no_standby =
+            (self.control_plane.replicas.len() == 1).then_some(OperatorWarning::NoStandby);
+        let etcd_members_down =
+            self.control_plane
+                .etcd_members
+                .iter()
+                .filter_map(|member| match &member.health {
+                    EtcdMemberHealth::Down { cause } => Some(OperatorWarning::StoreDegraded {
+                        member: member.name.clone(),
+                        cause: cause.clone(),
+                    }),
+                    EtcdMemberHealth::Up | EtcdMemberHealth::Unknown => None,
+                });
 
         undelivered
             .into_iter()
@@ -488,7 +489,7 @@ impl ShellReports {
 }
 
 /// Returns a warning when `RECOVERY_TRUST` does not fit the number of validators.
-pub(crate) fn trust_warning(state: &KernelState) -> Option<Warning> {
+pub(crate) fn trust_warning(state: &KernelState) -> Option<OperatorWarning> {
     let set = state.membership.chain().map(|chain| &chain.validators);
     let validators = set.map_or(state.rules.genesis_nodes, |set| set.len());
     let rule = set.map_or_else(QuorumRule::default, |set| set.rule());
@@ -503,7 +504,7 @@ pub(crate) fn trust_warning(state: &KernelState) -> Option<Warning> {
     // A recovery runs only when the quorum is lost, so it can never have a quorum of survivors.
     let is_byzantine = [configured_model, enforced_model].contains(&FaultModel::Byzantine);
     let is_never_met = is_byzantine && needed_survivors >= rule.quorum(validators);
-    is_never_met.then_some(Warning::TrustNeverMet { validators })
+    is_never_met.then_some(OperatorWarning::TrustNeverMet { validators })
 }
 
 /// Returns what keeps the registry from working.
@@ -525,7 +526,7 @@ pub(crate) fn obstacles<'a>(
 }
 
 /// Returns what an operator should know besides obstacles.
-pub(crate) fn warnings(cluster: &Cluster) -> Vec<Warning> {
+pub(crate) fn warnings(cluster: &Cluster) -> Vec<OperatorWarning> {
     let state = &cluster.kernel;
     let nodes_without_data: Vec<NodeId> = state
         .nodes
@@ -544,28 +545,34 @@ pub(crate) fn warnings(cluster: &Cluster) -> Vec<Warning> {
         .is_some_and(|ownership| ownership.charter.is_none());
 
     let warnings = [
-        refusals::refusal_to_show(state).map(|fault| Warning::CannotHeal {
+        refusals::refusal_to_show(state).map(|fault| OperatorWarning::CannotHeal {
             fault: fault.clone(),
         }),
-        (!nodes_without_data.is_empty()).then_some(Warning::DataLost {
+        (!nodes_without_data.is_empty()).then_some(OperatorWarning::DataLost {
             nodes: nodes_without_data,
         }),
         state
             .rules
             .open_registration
-            .then_some(Warning::OpenRegistration),
-        state.rules.exposes_plain_http.then_some(Warning::PlainHttp),
+            .then_some(OperatorWarning::OpenRegistration),
+        state
+            .rules
+            .exposes_plain_http
+            .then_some(OperatorWarning::PlainHttp),
         trust_warning(state),
-        expired_reservation.map(|reservation| Warning::MaintenanceExpired {
+        expired_reservation.map(|reservation| OperatorWarning::MaintenanceExpired {
             zone: reservation.zone.clone(),
         }),
-        lacks_charter.then_some(Warning::NoCharter),
+        lacks_charter.then_some(OperatorWarning::NoCharter),
         state
             .rules
             .genesis_template_differences
             .clone()
-            .map(|differences| Warning::TemplateIgnored { differences }),
-        state.fleet.is_shut_down().then_some(Warning::ShutDown),
+            .map(|differences| OperatorWarning::TemplateIgnored { differences }),
+        state
+            .fleet
+            .is_shut_down()
+            .then_some(OperatorWarning::ShutDown),
     ];
     warnings
         .into_iter()
@@ -575,7 +582,7 @@ pub(crate) fn warnings(cluster: &Cluster) -> Vec<Warning> {
 }
 
 /// Returns a warning for each owner of a third of the seats or more.
-fn share_warnings(state: &KernelState) -> impl Iterator<Item = Warning> {
+fn share_warnings(state: &KernelState) -> impl Iterator<Item = OperatorWarning> {
     let ownership = state.membership.ownership();
     let total_seats = ownership.map_or(0, |ownership| ownership.seats.len());
 
@@ -583,7 +590,7 @@ fn share_warnings(state: &KernelState) -> impl Iterator<Item = Warning> {
         .into_iter()
         .flat_map(|ownership| ownership.shares())
         .filter(move |share| 3 * share.seat_count >= total_seats)
-        .map(move |share| Warning::OwnerShare {
+        .map(move |share| OperatorWarning::OwnerShare {
             owner: share.name,
             seats: share.seat_count,
             n: total_seats,
@@ -592,7 +599,7 @@ fn share_warnings(state: &KernelState) -> impl Iterator<Item = Warning> {
 
 /// Returns a warning if spares are missing. A registry that has just started gives none, because it
 /// has not heard from the spares yet.
-pub(crate) fn spare_warning(state: &KernelState, now: Now) -> Option<Warning> {
+pub(crate) fn spare_warning(state: &KernelState, now: Now) -> Option<OperatorWarning> {
     let wanted = state.rules.spare_nodes;
     if wanted == 0 || state.membership.chain().is_none() || state.rules.is_recent(Now::ZERO, now) {
         return None;
@@ -601,7 +608,7 @@ pub(crate) fn spare_warning(state: &KernelState, now: Now) -> Option<Warning> {
     let (ready, joining) = spare_reports::count(state, &state.liveness_verdicts(now), now);
     let managed = state.fleet.runs_nodes();
     let expected = if managed { ready + joining } else { ready };
-    (expected < wanted).then_some(Warning::SparesMissing {
+    (expected < wanted).then_some(OperatorWarning::SparesMissing {
         ready,
         wanted,
         managed,

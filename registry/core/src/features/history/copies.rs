@@ -25,9 +25,9 @@ pub(crate) const HEAD: Height = Height(u64::MAX);
 
 /// A running node that peers can fetch blocks from.
 #[derive(Clone, Debug)]
-pub(crate) struct Holder<'a> {
+pub(crate) struct BlockHolder<'a> {
     pub(crate) node: &'a Node,
-    pub(crate) beat: &'a Heartbeat,
+    pub(crate) heartbeat: &'a Heartbeat,
     /// Its blocks, up to [`HEAD`] unless it is behind.
     pub(crate) blocks: BlockRanges,
 }
@@ -58,7 +58,7 @@ fn has_unrepaired_blocks(beat: &Heartbeat) -> bool {
 }
 
 /// Returns a node with its blocks, if the node runs and its blocks can be relied on.
-pub(crate) fn holder<'a>(state: &KernelState, node: &'a Node, now: Now) -> Option<Holder<'a>> {
+pub(crate) fn holder<'a>(state: &KernelState, node: &'a Node, now: Now) -> Option<BlockHolder<'a>> {
     let (received_at, beat) = node.volatile.last_heartbeat.as_ref()?;
     let key = &node.record.public_key;
     let reports_conflict = beat
@@ -70,15 +70,15 @@ pub(crate) fn holder<'a>(state: &KernelState, node: &'a Node, now: Now) -> Optio
     let is_reliable = now.saturating_sub(*received_at) < state.rules.timings.unhealthy_after
         && state.is_trusted(&node.record)
         && !(is_forked || beat.is_data_directory_lost || node.is_hung());
-    is_reliable.then(|| Holder {
+    is_reliable.then(|| BlockHolder {
         node,
-        beat,
+        heartbeat: beat,
         blocks: claimed(state, beat),
     })
 }
 
 /// Returns the running nodes whose blocks count.
-pub(crate) fn holders(state: &KernelState, now: Now) -> Vec<Holder<'_>> {
+pub(crate) fn holders(state: &KernelState, now: Now) -> Vec<BlockHolder<'_>> {
     state
         .nodes
         .all()
@@ -89,7 +89,7 @@ pub(crate) fn holders(state: &KernelState, now: Now) -> Vec<Holder<'_>> {
 
 /// Returns the copies that these holders have.
 pub(crate) fn of<'a, 'b: 'a>(
-    holders: impl Iterator<Item = &'a Holder<'b>>,
+    holders: impl Iterator<Item = &'a BlockHolder<'b>>,
 ) -> BlockCopies<&'b Node> {
     holders
         .map(|holder| (holder.node, holder.blocks.clone()))
@@ -98,13 +98,18 @@ pub(crate) fn of<'a, 'b: 'a>(
 
 /// Returns the damaged blocks of running nodes that no running node can replace.
 ///
-/// This works without a [`Census`], because there is none while the only node has lost its head.
+/// This works without a [`BlockCensus`], because there is none while the only node has lost its head.
 /// Each node counts only up to its own height: a replacement node that is stuck below the damage
 /// may not know that it is behind.
 pub(crate) fn unrepairable(state: &KernelState, now: Now) -> BlockRanges {
     let mut damaged = BlockRanges::default();
     let mut intact = BlockCopies::default();
-    for Holder { node, beat, blocks } in holders(state, now) {
+    for BlockHolder {
+        node,
+        heartbeat: beat,
+        blocks,
+    } in holders(state, now)
+    {
         let reached = BlockRanges::of(Height(0), beat.height);
         intact.add(node, blocks.intersection(&reached));
         if has_unrepaired_blocks(beat) {
@@ -117,16 +122,16 @@ pub(crate) fn unrepairable(state: &KernelState, now: Now) -> BlockRanges {
 
 /// Which running nodes hold which blocks at one moment, and which blocks the chain should have.
 #[derive(Clone, Debug)]
-pub(crate) struct Census<'a> {
+pub(crate) struct BlockCensus<'a> {
     state: &'a KernelState,
-    pub(crate) holders: Vec<Holder<'a>>,
+    pub(crate) holders: Vec<BlockHolder<'a>>,
     /// The blocks that the chain is meant to keep.
-    wanted: BlockRanges,
+    wanted_blocks: BlockRanges,
     /// The wanted blocks that a running node is configured to keep, and so would fetch.
-    pub(crate) fetchable: BlockRanges,
+    pub(crate) fetchable_blocks: BlockRanges,
 }
 
-impl<'a> Census<'a> {
+impl<'a> BlockCensus<'a> {
     /// Counts the copies. Returns `None` while the result would mislead: when no node is at the
     /// head, or when the registry has just started and has not heard from every node.
     pub(crate) fn of(cluster: &'a Cluster, verdicts: &LivenessVerdicts, now: Now) -> Option<Self> {
@@ -142,13 +147,13 @@ impl<'a> Census<'a> {
         let awaits_heartbeats =
             now < state.rules.timings.unhealthy_after && state.nodes.all().values().any(is_awaited);
         let holders = holders(state, now);
-        if awaits_heartbeats || holders.iter().all(|holder| holder.beat.syncing) {
+        if awaits_heartbeats || holders.iter().all(|holder| holder.heartbeat.syncing) {
             return None;
         }
 
-        let at_head = || holders.iter().filter(|holder| !holder.beat.syncing);
-        let head = at_head().map(|holder| holder.beat.height).max()?;
-        let configured = at_head().map(|holder| floor::configured(state, holder.beat));
+        let at_head = || holders.iter().filter(|holder| !holder.heartbeat.syncing);
+        let head = at_head().map(|holder| holder.heartbeat.height).max()?;
+        let configured = at_head().map(|holder| floor::configured(state, holder.heartbeat));
         let lowest_configured = configured.min()?;
 
         // The stored floor also counts the nodes that are down.
@@ -162,19 +167,19 @@ impl<'a> Census<'a> {
         Some(Self {
             state,
             holders,
-            wanted: BlockRanges::of(lowest, HEAD),
-            fetchable: BlockRanges::of(lowest_configured, HEAD),
+            wanted_blocks: BlockRanges::of(lowest, HEAD),
+            fetchable_blocks: BlockRanges::of(lowest_configured, HEAD),
         })
     }
 
     /// Returns the wanted blocks that no running node holds.
     pub(crate) fn unserved(&self) -> BlockRanges {
-        of(self.holders.iter()).missing(&self.wanted)
+        of(self.holders.iter()).missing(&self.wanted_blocks)
     }
 
     /// Returns the unserved blocks that a running node would fetch if a reader offered them.
     pub(crate) fn awaited(&self) -> BlockRanges {
-        self.unserved().intersection(&self.fetchable)
+        self.unserved().intersection(&self.fetchable_blocks)
     }
 
     /// Returns whether a node runs, and its blocks count.
@@ -187,9 +192,12 @@ impl<'a> Census<'a> {
     /// Returns the wanted blocks below the oldest block of every node that is at the head. A
     /// backfill can add them only from the highest down.
     pub(crate) fn below_all(&self) -> BlockRanges {
-        let at_head = self.holders.iter().filter(|holder| !holder.beat.syncing);
-        let oldest = at_head.map(|holder| holder.beat.oldest_block).min();
-        self.wanted
+        let at_head = self
+            .holders
+            .iter()
+            .filter(|holder| !holder.heartbeat.syncing);
+        let oldest = at_head.map(|holder| holder.heartbeat.oldest_block).min();
+        self.wanted_blocks
             .without(&BlockRanges::of(oldest.unwrap_or_default(), HEAD))
     }
 
@@ -197,7 +205,7 @@ impl<'a> Census<'a> {
     pub(crate) fn damaged(&self) -> BlockRanges {
         self.holders
             .iter()
-            .map(|holder| holder.beat)
+            .map(|holder| holder.heartbeat)
             .filter(|beat| has_unrepaired_blocks(beat))
             .fold(BlockRanges::default(), |all, beat| all.union(&gaps(beat)))
     }
@@ -206,17 +214,17 @@ impl<'a> Census<'a> {
     ///
     /// A node that prunes because of its settings, or that is leaving, is not a lasting copy. No
     /// more copies are required than there are lasting nodes.
-    pub(crate) fn scarce(&self) -> (BlockRanges, usize) {
-        let is_lasting = |holder: &&Holder<'_>| {
-            holder.beat.block_retention.is_some()
-                && !holder.beat.syncing
+    pub(crate) fn under_replicated(&self) -> (BlockRanges, usize) {
+        let is_lasting = |holder: &&BlockHolder<'_>| {
+            holder.heartbeat.block_retention.is_some()
+                && !holder.heartbeat.syncing
                 && holder.node.record.requested_departure.is_none()
                 && !full_copies::may_prune(self.state, holder.node)
         };
         let lasting: Vec<_> = self.holders.iter().filter(is_lasting).collect();
         let needed = serving::copies_needed(self.state).min(lasting.len());
 
-        let served = self.wanted.without(&self.unserved());
+        let served = self.wanted_blocks.without(&self.unserved());
         let under_replicated = of(lasting.into_iter()).under_replicated(&served, needed);
         (under_replicated, needed)
     }

@@ -27,12 +27,12 @@ use axolotl_common::{
 };
 
 use super::{
-    copies::{self, Holder},
+    copies::{self, BlockHolder},
     full_copies,
-    retention::Kept,
-    room::{self, Pressure},
+    retention::RetainedEntry,
+    room::{self, DiskPressure},
     serving,
-    types::{KeptData, KeptFor, KeptStep, Release},
+    types::{KeptData, KeptStep, Release, RetentionReason},
 };
 use crate::{
     Now,
@@ -61,9 +61,9 @@ pub(crate) struct KeptInstance {
     /// Label under which the node ran.
     pub(crate) label: NodeId,
     /// The step that is due.
-    pub(crate) step: Option<KeptStep>,
+    pub(crate) due_step: Option<KeptStep>,
     /// The data is kept at least until this time.
-    pub(crate) until: Now,
+    pub(crate) keep_until: Now,
 }
 
 /// Returns the record to store for a node whose instance is being removed while its data stays.
@@ -134,9 +134,13 @@ fn lacks_quorum(state: &KernelState, verdicts: &LivenessVerdicts) -> bool {
 
 /// Returns a reason to keep the data of every removed node: a lost quorum or a running recovery, an
 /// epoch that has not finalised a block yet, or an open conflict.
-fn reason_to_keep_all(cluster: &Cluster, verdicts: &LivenessVerdicts, now: Now) -> Option<KeptFor> {
+fn reason_to_keep_all(
+    cluster: &Cluster,
+    verdicts: &LivenessVerdicts,
+    now: Now,
+) -> Option<RetentionReason> {
     if cluster.kernel.recovery_in_progress.is_some() || lacks_quorum(&cluster.kernel, verdicts) {
-        return Some(KeptFor::OpenRecovery);
+        return Some(RetentionReason::OpenRecovery);
     }
 
     let membership = &cluster.kernel.membership;
@@ -144,20 +148,20 @@ fn reason_to_keep_all(cluster: &Cluster, verdicts: &LivenessVerdicts, now: Now) 
     let (_, head_at_epoch_start) = membership.epoch_first_seen();
     let awaits_first_block = |chain: &TrackedChain| chain.awaits_first_block(head);
     if head <= head_at_epoch_start || membership.chain().is_some_and(awaits_first_block) {
-        return Some(KeptFor::FirstBlock);
+        return Some(RetentionReason::FirstBlock);
     }
 
     open_conflict(cluster)
 }
 
 /// Returns an open conflict: a removed or current node whose chain contradicts an epoch record.
-fn open_conflict(cluster: &Cluster) -> Option<KeptFor> {
+fn open_conflict(cluster: &Cluster) -> Option<RetentionReason> {
     let removed_nodes = cluster
         .retention
         .all()
         .values()
-        .filter(|kept| kept.data.conflict)
-        .map(|kept| &kept.data.node);
+        .filter(|kept| kept.stored.conflict)
+        .map(|kept| &kept.stored.node);
     let current_nodes = cluster
         .kernel
         .nodes
@@ -166,7 +170,7 @@ fn open_conflict(cluster: &Cluster) -> Option<KeptFor> {
         .filter(|label| has_conflict(&cluster.kernel, label));
 
     let node = removed_nodes.chain(current_nodes).next()?.clone();
-    Some(KeptFor::OpenConflict { node })
+    Some(RetentionReason::OpenConflict { node })
 }
 
 /// Returns the running nodes that hold every block of a removed node, and will not prune them.
@@ -187,11 +191,11 @@ fn lasting_holders_of<'a>(cluster: &'a Cluster, data: &KeptData, now: Now) -> Ve
         blocks = BlockRanges::default();
     }
 
-    let counts = |holder: &&Holder<'_>| {
+    let counts = |holder: &&BlockHolder<'_>| {
         // The report of an unapproved node proves nothing, and the node may leave at any time.
         let lasts =
             state.may_validate(&holder.node.record) && !full_copies::may_prune(state, holder.node);
-        lasts && holder.beat.height >= data.head && !holder.beat.syncing
+        lasts && holder.heartbeat.height >= data.head && !holder.heartbeat.syncing
     };
     let holders = copies::holders(state, now);
     let lasting = copies::of(holders.iter().filter(counts));
@@ -204,15 +208,15 @@ fn holder_shortage(
     data: &KeptData,
     holders: &[&Node],
     needed: usize,
-) -> Option<KeptFor> {
+) -> Option<RetentionReason> {
     if data.archive && !holders.iter().any(|node| node.record.is_archive_node) {
-        return Some(KeptFor::LastArchive);
+        return Some(RetentionReason::LastArchive);
     }
 
     let have = holders.len();
     let is_few =
         data.head > state.membership.origin().height() && have < needed && !mutant!(HistoryErased);
-    is_few.then_some(KeptFor::FewCopies { have, needed })
+    is_few.then_some(RetentionReason::FewCopies { have, needed })
 }
 
 /// Returns a reason to keep a removed node's data, if too few healthy nodes hold its blocks.
@@ -221,7 +225,7 @@ fn few_copies(
     data: &KeptData,
     verdicts: &LivenessVerdicts,
     now: Now,
-) -> Option<KeptFor> {
+) -> Option<RetentionReason> {
     let mut holders = lasting_holders_of(cluster, data, now);
     holders.retain(|node| {
         let verdict = verdicts.get(&node.record.label);
@@ -236,7 +240,7 @@ fn few_copies(
 fn next_to_evict<'a>(
     cluster: &'a Cluster,
     verdicts: &LivenessVerdicts,
-    keep_all: Option<&KeptFor>,
+    keep_all: Option<&RetentionReason>,
     now: Now,
 ) -> Option<&'a NodeId> {
     let state = &cluster.kernel;
@@ -249,10 +253,10 @@ fn next_to_evict<'a>(
     let is_urgent = living_validators(state, verdicts) < seats && open_conflict(cluster).is_none();
 
     // Data that nothing needs is erased first, and among equals the data that was removed earliest.
-    let rank = |kept: &'a Kept| {
-        let data = &kept.data;
+    let rank = |kept: &'a RetainedEntry| {
+        let data = &kept.stored;
         let pressure = room::pressure(cluster, data, now);
-        if pressure == Pressure::None || now < kept.retry_at {
+        if pressure == DiskPressure::None || now < kept.retry_at {
             return None;
         }
 
@@ -261,7 +265,7 @@ fn next_to_evict<'a>(
         // Data with a validator's key may be the survivor that a recovery needs.
         let may_be_needed_survivor = data.voted && !data.key_destroyed && keep_all.is_some();
         let must_make_room = is_urgent
-            && pressure == Pressure::NoRoom
+            && pressure == DiskPressure::NoRoom
             && !may_be_needed_survivor
             && (holder_shortage(state, data, &lasting_holders_of(cluster, data, now), 1).is_none()
                 || mutant!(LastCopyYields));
@@ -278,7 +282,7 @@ fn next_to_evict<'a>(
 }
 
 /// Returns the data that is kept, with the next step where one is due.
-pub(crate) fn kept_places(
+pub(crate) fn kept_instances(
     cluster: &Cluster,
     verdicts: &LivenessVerdicts,
     now: Now,
@@ -290,9 +294,9 @@ pub(crate) fn kept_places(
     let keep_all = reason_to_keep_all(cluster, verdicts, now).filter(|_| !mutant!(KeptInVain));
     let evicted_node = next_to_evict(cluster, verdicts, keep_all.as_ref(), now);
 
-    let with_due_step = |kept: &Kept| {
-        let data = &kept.data;
-        let has_expired = now >= kept.until
+    let with_due_step = |kept: &RetainedEntry| {
+        let data = &kept.stored;
+        let has_expired = now >= kept.keep_until
             && keep_all.is_none()
             && few_copies(cluster, data, verdicts, now).is_none();
 
@@ -307,8 +311,8 @@ pub(crate) fn kept_places(
         };
         KeptInstance {
             label: data.node.clone(),
-            step,
-            until: kept.until.max(kept.retry_at),
+            due_step: step,
+            keep_until: kept.keep_until.max(kept.retry_at),
         }
     };
     cluster
@@ -322,13 +326,13 @@ pub(crate) fn kept_places(
 /// Returns whether a step is still due: earlier actions of the plan may have taken a while.
 pub(crate) fn is_due(cluster: &Cluster, label: &NodeId, step: KeptStep, now: Now) -> bool {
     let verdicts = cluster.kernel.liveness_verdicts(now);
-    kept_places(cluster, &verdicts, now)
+    kept_instances(cluster, &verdicts, now)
         .iter()
-        .any(|kept| kept.label == *label && kept.step == Some(step))
+        .any(|kept| kept.label == *label && kept.due_step == Some(step))
 }
 
 /// Returns the data that is kept, as `/status` shows it.
-pub(crate) fn kept_shown(cluster: &Cluster, now: Now) -> Vec<RemovedNodeDataStatus> {
+pub(crate) fn kept_data_status(cluster: &Cluster, now: Now) -> Vec<RemovedNodeDataStatus> {
     if cluster.retention.all().is_empty() {
         return Vec::new();
     }
@@ -336,8 +340,8 @@ pub(crate) fn kept_shown(cluster: &Cluster, now: Now) -> Vec<RemovedNodeDataStat
     let verdicts = cluster.kernel.liveness_verdicts(now);
     let keep_all = reason_to_keep_all(cluster, &verdicts, now);
 
-    let shown = |kept: &Kept| {
-        let data = &kept.data;
+    let shown = |kept: &RetainedEntry| {
+        let data = &kept.stored;
         let lifetime = data.lifetime(cluster.kernel.rules.replaced_validator_data_ttl);
         let retention_reason = keep_all
             .clone()
@@ -367,24 +371,24 @@ pub(crate) fn release(
     };
 
     // A node's own conflict does not keep the operator from releasing its data.
-    let is_own_conflict = |why: &KeptFor| matches!(why, KeptFor::OpenConflict { node: conflicting } if conflicting == node);
+    let is_own_conflict = |why: &RetentionReason| matches!(why, RetentionReason::OpenConflict { node: conflicting } if conflicting == node);
     let verdicts = cluster.kernel.liveness_verdicts(now);
     let why = reason_to_keep_all(cluster, &verdicts, now)
         .filter(|why| !is_own_conflict(why))
-        .or_else(|| few_copies(cluster, &kept.data, &verdicts, now));
+        .or_else(|| few_copies(cluster, &kept.stored, &verdicts, now));
     if let Some(why) = why.filter(|_| !force) {
         let node = node.clone();
         return Err(CallRefusal::DataNeeded { node, why }.into());
     }
 
-    let release = if force || kept.data.conflict {
+    let release = if force || kept.stored.conflict {
         Release::Forced
     } else {
         Release::Time
     };
     Ok(KeptData {
         release,
-        ..kept.data.clone()
+        ..kept.stored.clone()
     })
 }
 
@@ -392,10 +396,10 @@ pub(crate) fn release(
 pub(crate) fn plan(all: &[KeptInstance], now: Now, plan: &mut Plan) {
     for kept in all {
         let label = kept.label.clone();
-        match kept.step {
+        match kept.due_step {
             Some(KeptStep::DestroyKey) => plan.actions.push(PlanAction::DestroyKey(label)),
             Some(KeptStep::Erase) => plan.actions.push(PlanAction::Erase(label)),
-            None if kept.until > now => plan.replan_by(kept.until),
+            None if kept.keep_until > now => plan.replan_by(kept.keep_until),
             None => {}
         }
     }

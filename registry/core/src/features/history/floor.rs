@@ -20,7 +20,7 @@ use axolotl_common::{
 };
 
 use super::{
-    copies::{self, Holder},
+    copies::{self, BlockHolder},
     types::{Depth, StoredFloor},
 };
 use crate::{
@@ -102,11 +102,11 @@ fn is_gone(state: &KernelState, key: &PublicKey) -> bool {
 
 /// The stored depths that determine the lowest block to keep. See the [module](self).
 #[derive(Clone, Debug)]
-pub(crate) struct Floor {
+pub(crate) struct HistoryFloorState {
     stored: StoredFloor,
 }
 
-impl Floor {
+impl HistoryFloorState {
     /// Continues with the stored floor. A store without one starts from the records that claim
     /// every block.
     pub(crate) fn restored<'a>(
@@ -166,7 +166,10 @@ impl Floor {
     ) {
         let node = state.nodes.by_key(key).filter(|_| !is_gone(state, key));
         let holder = node.and_then(|node| copies::holder(state, node, out.input_time.now));
-        let Some(Holder { beat, .. }) = holder.filter(|holder| !holder.beat.syncing) else {
+        let Some(BlockHolder {
+            heartbeat: beat, ..
+        }) = holder.filter(|holder| !holder.heartbeat.syncing)
+        else {
             return;
         };
 

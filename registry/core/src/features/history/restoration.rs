@@ -19,7 +19,7 @@ use axolotl_common::{
 };
 
 use super::{
-    copies::{self, Census, HEAD},
+    copies::{self, BlockCensus, HEAD},
     expiry,
     types::{AcceptedLoss, KeptStep},
 };
@@ -50,7 +50,7 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// What is known of the data of a node that does not run.
 #[derive(Clone, Debug, Default)]
-struct IdleDisk {
+struct StoppedNodeDisk {
     /// The blocks that a reader last found in the data.
     found_blocks: Option<BlockRanges>,
     /// While a reader is wanted: the time since which it has made no offer.
@@ -59,7 +59,7 @@ struct IdleDisk {
     last_failure: Option<(Now, Notice)>,
 }
 
-impl IdleDisk {
+impl StoppedNodeDisk {
     /// Records that the reader has failed, and stops waiting for its offer.
     fn record_failure(&mut self, fault: Notice, now: Now) {
         self.offer_awaited_since = None;
@@ -69,38 +69,38 @@ impl IdleDisk {
 
 /// The readers' offers, the progress of backfills, and the accepted loss. See the [module](self).
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Restoration {
-    accepted: AcceptedLoss,
+pub(crate) struct BlockRestoration {
+    accepted_loss: AcceptedLoss,
     /// The last offer of each reader, and when it arrived.
-    offers: BTreeMap<ProcessId, (Now, OldBlocksOffer)>,
-    disks: BTreeMap<NodeId, IdleDisk>,
+    last_offer_by_reader: BTreeMap<ProcessId, (Now, OldBlocksOffer)>,
+    stopped_node_disks: BTreeMap<NodeId, StoppedNodeDisk>,
     /// For each node that lacks old blocks: how many it lacks, and when that number last fell.
-    backfills: BTreeMap<PublicKey, (u64, Now)>,
+    backfill_progress: BTreeMap<PublicKey, (u64, Now)>,
     /// When a reader last offered blocks that it had not offered before, or was busy reading.
     last_new_offer_at: Now,
 }
 
-impl Restoration {
+impl BlockRestoration {
     pub(crate) fn restored(accepted: AcceptedLoss) -> Self {
         Self {
-            accepted,
+            accepted_loss: accepted,
             ..Self::default()
         }
     }
 
     /// Returns the blocks whose loss was accepted, and so raises no health condition.
     pub(crate) fn accepted(&self) -> &BlockRanges {
-        &self.accepted.blocks
+        &self.accepted_loss.blocks
     }
 
     /// Returns the blocks that a reader has found in the data of a node.
     pub(crate) fn found_in(&self, node: &NodeId) -> Option<&BlockRanges> {
-        self.disks.get(node)?.found_blocks.as_ref()
+        self.stopped_node_disks.get(node)?.found_blocks.as_ref()
     }
 
     /// Returns the current offers.
     pub(crate) fn offers(&self, now: Now) -> impl Iterator<Item = &OldBlocksOffer> {
-        self.offers
+        self.last_offer_by_reader
             .values()
             .filter(move |(received_at, _)| now < *received_at + OFFER_TTL)
             .map(|(_, offer)| offer)
@@ -108,13 +108,13 @@ impl Restoration {
 
     /// Returns why the data of a node could not be read lately.
     pub(crate) fn failure(&self, node: &NodeId) -> Option<&Notice> {
-        let (_, fault) = self.disks.get(node)?.last_failure.as_ref()?;
+        let (_, fault) = self.stopped_node_disks.get(node)?.last_failure.as_ref()?;
         Some(fault)
     }
 
     /// Returns whether some node has recently added old blocks, or has only just started to.
     pub(crate) fn is_progressing(&self, now: Now) -> bool {
-        let latest = self.backfills.values().map(|(_, at)| *at).max();
+        let latest = self.backfill_progress.values().map(|(_, at)| *at).max();
         latest.is_some_and(|at| now < at + STALL_TIMEOUT)
     }
 
@@ -127,7 +127,7 @@ impl Restoration {
 
     /// Notes that the runtime could not start the reader of a node's data.
     pub(crate) fn reader_failed(&mut self, node: NodeId, fault: Notice, now: Now) {
-        self.disks
+        self.stopped_node_disks
             .entry(node)
             .or_default()
             .record_failure(fault, now);
@@ -151,7 +151,7 @@ impl Restoration {
             .saturating_sub(floor.0)
             .saturating_add(heartbeat.damaged_block_ranges.count());
 
-        let last_progress_at = match self.backfills.remove(&key) {
+        let last_progress_at = match self.backfill_progress.remove(&key) {
             Some((lacked_before, progress_at))
                 if lacking >= lacked_before && !heartbeat.syncing =>
             {
@@ -164,30 +164,31 @@ impl Restoration {
         let wants_old_blocks =
             heartbeat.configured_oldest_block.is_some() || heartbeat.catch_up_progress.is_some();
         if lacking > 0 && wants_old_blocks {
-            self.backfills.insert(key, (lacking, last_progress_at));
+            self.backfill_progress
+                .insert(key, (lacking, last_progress_at));
         }
 
-        self.backfills
+        self.backfill_progress
             .retain(|key, _| state.nodes.by_key(key).is_some());
     }
 
     fn accept(&mut self, accepted: AcceptedLoss, out: &mut EffectCollector) {
-        if accepted != self.accepted {
+        if accepted != self.accepted_loss {
             out.persist(StoreWrite::AcceptedLoss(accepted.clone()));
-            self.accepted = accepted;
+            self.accepted_loss = accepted;
         }
     }
 }
 
 /// What can be done about the blocks that no running node holds.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Outlook {
+pub(crate) struct RestorationOutlook {
     /// Blocks that a reader offers, or may offer once it has opened its data.
-    pub(crate) restorable: BlockRanges,
+    pub(crate) restorable_blocks: BlockRanges,
     /// The missing blocks that cannot be restored.
-    pub(crate) lost: BlockRanges,
+    pub(crate) lost_blocks: BlockRanges,
     /// The nodes whose data the runtime is to read.
-    pub(crate) readers: Vec<NodeId>,
+    pub(crate) nodes_to_read: Vec<NodeId>,
 }
 
 /// Returns the nodes without a seat whose data the runtime has and no process uses, the oldest
@@ -198,7 +199,7 @@ fn nodes_with_idle_data(cluster: &Cluster) -> Vec<NodeId> {
         .retention
         .all()
         .values()
-        .map(|kept| &kept.data)
+        .map(|kept| &kept.stored)
         .filter(|data| !data.is_doomed())
         .map(|data| &data.node);
     let stopped = state.fleet.managed().iter().filter(|(label, managed)| {
@@ -221,10 +222,10 @@ fn nodes_with_idle_data(cluster: &Cluster) -> Vec<NodeId> {
 }
 
 /// Returns the outlook for the unserved blocks of a census.
-pub(crate) fn outlook(cluster: &Cluster, census: &Census<'_>, now: Now) -> Outlook {
+pub(crate) fn outlook(cluster: &Cluster, census: &BlockCensus<'_>, now: Now) -> RestorationOutlook {
     let unserved = census.unserved();
     if unserved.is_empty() {
-        return Outlook::default();
+        return RestorationOutlook::default();
     }
 
     let restoration = &cluster.restoration;
@@ -256,10 +257,10 @@ pub(crate) fn outlook(cluster: &Cluster, census: &Census<'_>, now: Now) -> Outlo
     });
     disks.truncate(MAX_MANAGED_READERS);
 
-    Outlook {
-        lost: unserved.without(&restorable),
-        restorable,
-        readers: disks,
+    RestorationOutlook {
+        lost_blocks: unserved.without(&restorable),
+        restorable_blocks: restorable,
+        nodes_to_read: disks,
     }
 }
 
@@ -269,9 +270,9 @@ pub(crate) fn wanted_readers(cluster: &mut Cluster, now: Now) -> Vec<NodeId> {
     let idle = nodes_with_idle_data(cluster);
     cluster
         .restoration
-        .disks
+        .stopped_node_disks
         .retain(|node, _| idle.contains(node));
-    for disk in cluster.restoration.disks.values_mut() {
+    for disk in cluster.restoration.stopped_node_disks.values_mut() {
         let has_timed_out = disk
             .offer_awaited_since
             .is_some_and(|since| now >= since + READER_START_TIMEOUT);
@@ -282,15 +283,15 @@ pub(crate) fn wanted_readers(cluster: &mut Cluster, now: Now) -> Vec<NodeId> {
     }
 
     let verdicts = cluster.kernel.liveness_verdicts(now);
-    let Some(census) = Census::of(cluster, &verdicts, now) else {
+    let Some(census) = BlockCensus::of(cluster, &verdicts, now) else {
         return Vec::new();
     };
-    let mut wanted = outlook(cluster, &census, now).readers;
+    let mut wanted = outlook(cluster, &census, now).nodes_to_read;
     let awaited = census.awaited();
 
     // Retry one unreadable disk. It does not count as a source meanwhile, so that its health
     // condition does not flap.
-    let is_retry_due = |disk: &IdleDisk| {
+    let is_retry_due = |disk: &StoppedNodeDisk| {
         !awaited.is_empty()
             && disk
                 .last_failure
@@ -299,7 +300,7 @@ pub(crate) fn wanted_readers(cluster: &mut Cluster, now: Now) -> Vec<NodeId> {
     };
     let node_to_retry = cluster
         .restoration
-        .disks
+        .stopped_node_disks
         .iter()
         .find(|(_, disk)| is_retry_due(disk))
         .map(|(node, _)| node.clone());
@@ -308,20 +309,24 @@ pub(crate) fn wanted_readers(cluster: &mut Cluster, now: Now) -> Vec<NodeId> {
     if !wanted.is_empty() {
         // Start no reader where a key is about to be destroyed: on Kubernetes, the pod that
         // destroys the key needs the volume too.
-        let kept_instances = expiry::kept_places(cluster, &verdicts, now);
+        let kept_instances = expiry::kept_instances(cluster, &verdicts, now);
         let is_key_destruction_due = |node: &NodeId| {
             kept_instances
                 .iter()
-                .any(|kept| kept.label == *node && kept.step == Some(KeptStep::DestroyKey))
+                .any(|kept| kept.label == *node && kept.due_step == Some(KeptStep::DestroyKey))
         };
         wanted.retain(|node| !is_key_destruction_due(node));
     }
 
     // Start the timeout of each newly wanted reader, and clear it for readers that are not wanted.
     for node in &wanted {
-        cluster.restoration.disks.entry(node.clone()).or_default();
+        cluster
+            .restoration
+            .stopped_node_disks
+            .entry(node.clone())
+            .or_default();
     }
-    for (node, disk) in &mut cluster.restoration.disks {
+    for (node, disk) in &mut cluster.restoration.stopped_node_disks {
         disk.offer_awaited_since = wanted
             .contains(node)
             .then(|| disk.offer_awaited_since.unwrap_or(now));
@@ -334,7 +339,7 @@ pub(crate) fn lacks_reader(cluster: &Cluster, now: Now) -> bool {
     let state = &cluster.kernel;
     let restoration = &cluster.restoration;
     let verdicts = state.liveness_verdicts(now);
-    let missing = Census::of(cluster, &verdicts, now)
+    let missing = BlockCensus::of(cluster, &verdicts, now)
         .map(|census| census.awaited())
         .unwrap_or_default()
         .without(restoration.accepted());
@@ -357,7 +362,7 @@ pub(crate) fn offer(
     let node = offer.data_source_node.clone().filter(|_| is_managed);
     let disk = node
         .as_ref()
-        .and_then(|node| restoration.disks.get_mut(node));
+        .and_then(|node| restoration.stopped_node_disks.get_mut(node));
     let is_wanted = !is_managed
         || disk
             .as_ref()
@@ -374,7 +379,7 @@ pub(crate) fn offer(
 
     let state = &cluster.kernel;
     let damaged = copies::unrepairable(state, now);
-    let awaited = match Census::of(cluster, &state.liveness_verdicts(now), now) {
+    let awaited = match BlockCensus::of(cluster, &state.liveness_verdicts(now), now) {
         Some(census) => census.awaited().union(&damaged),
         None if damaged.is_empty() => return None,
         None => damaged,
@@ -387,9 +392,11 @@ pub(crate) fn offer(
 
     let restoration = &mut cluster.restoration;
     restoration
-        .offers
+        .last_offer_by_reader
         .retain(|_, (at, _)| now < *at + OFFER_TTL);
-    let previous_offer = restoration.offers.remove(&offer.serving_process_id);
+    let previous_offer = restoration
+        .last_offer_by_reader
+        .remove(&offer.serving_process_id);
 
     // An offer without blocks counts only from a reader that has offered blocks before, and is busy
     // reading them.
@@ -397,12 +404,12 @@ pub(crate) fn offer(
         Some(blocks) => missing.intersection(blocks).is_empty(),
         None => missing.is_empty() || previous_offer.is_none(),
     };
-    if !is_useless && restoration.offers.len() < MAX_OFFERS {
+    if !is_useless && restoration.last_offer_by_reader.len() < MAX_OFFERS {
         if previous_offer.is_none_or(|(_, previous)| previous.offered_blocks.is_none()) {
             restoration.last_new_offer_at = now;
         }
         restoration
-            .offers
+            .last_offer_by_reader
             .insert(offer.serving_process_id, (now, offer));
     }
 
@@ -457,7 +464,7 @@ fn update_accepted_loss(cluster: &mut Cluster, key: &PublicKey, out: &mut Effect
         return;
     };
     let claimed = copies::claimed(state, heartbeat);
-    let mut accepted = cluster.restoration.accepted.clone();
+    let mut accepted = cluster.restoration.accepted_loss.clone();
 
     // No restore plan says which blocks survived this restart. Presume that its validators started
     // with all of them, and that the rest is lost unless another node or the archive holds it.
@@ -530,7 +537,7 @@ pub(crate) fn accept_loss(
 ) -> Result<Notice, CallRefusal> {
     let now = out.input_time.now;
     let verdicts = cluster.kernel.liveness_verdicts(now);
-    let census = Census::of(cluster, &verdicts, now).ok_or(CallRefusal::NothingMissing)?;
+    let census = BlockCensus::of(cluster, &verdicts, now).ok_or(CallRefusal::NothingMissing)?;
     let blocks = census.unserved().intersection(blocks);
     if blocks.is_empty() {
         return Err(CallRefusal::NothingMissing);
@@ -538,12 +545,12 @@ pub(crate) fn accept_loss(
 
     let accepted = AcceptedLoss {
         blocks: cluster.restoration.accepted().union(&blocks),
-        ..cluster.restoration.accepted
+        ..cluster.restoration.accepted_loss
     };
 
     // The nodes that kept these blocks are given up with them. Otherwise each block that the others
     // prune would be missed again.
-    let of_absent_nodes = census.unserved().without(&census.fetchable);
+    let of_absent_nodes = census.unserved().without(&census.fetchable_blocks);
     let gives_up_nodes =
         !of_absent_nodes.is_empty() && of_absent_nodes.without(&accepted.blocks).is_empty();
     let running: Vec<PublicKey> = census

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use axolotl_common::NodeId;
 
-use super::types::{DataStep, KeptData, KeptStep};
+use super::types::{KeptData, KeptDataEvent, KeptStep};
 use crate::{
     Now, mutant,
     types::{
@@ -20,25 +20,25 @@ const STEP_RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// The retained data of removed nodes.
 #[derive(Clone, Debug)]
-pub struct Retention {
-    kept: BTreeMap<NodeId, Kept>,
+pub struct DataRetention {
+    retained_by_node: BTreeMap<NodeId, RetainedEntry>,
     /// Steps that earlier registry processes ordered. Their calls may still reach the runtime, so
     /// these orders cannot be withdrawn.
     inherited_steps: BTreeMap<NodeId, KeptStep>,
-    keep_replaced: Duration,
+    keep_replaced_data_for: Duration,
     last_erased_at: Option<Now>,
 }
 
-impl Retention {
+impl DataRetention {
     pub(crate) fn restored(
         kept: impl Iterator<Item = KeptData>,
         keep_replaced: Duration,
         wall_ms: u64,
     ) -> Self {
         let mut retention = Self {
-            kept: BTreeMap::new(),
+            retained_by_node: BTreeMap::new(),
             inherited_steps: BTreeMap::new(),
-            keep_replaced,
+            keep_replaced_data_for: keep_replaced,
             last_erased_at: None,
         };
         let at = ClockReadings {
@@ -56,19 +56,19 @@ impl Retention {
 
     fn insert(&mut self, data: KeptData, at: ClockReadings) {
         let since_removal = Duration::from_millis(at.wall_ms.saturating_sub(data.removed_ms));
-        let lifetime = data.lifetime(self.keep_replaced);
+        let lifetime = data.lifetime(self.keep_replaced_data_for);
         let until = at.now + lifetime.saturating_sub(since_removal);
 
-        let kept = Kept {
-            data,
-            until,
+        let kept = RetainedEntry {
+            stored: data,
+            keep_until: until,
             retry_at: at.now,
         };
-        self.kept.insert(kept.data.node.clone(), kept);
+        self.retained_by_node.insert(kept.stored.node.clone(), kept);
     }
 
-    pub(crate) fn all(&self) -> &BTreeMap<NodeId, Kept> {
-        &self.kept
+    pub(crate) fn all(&self) -> &BTreeMap<NodeId, RetainedEntry> {
+        &self.retained_by_node
     }
 
     pub(crate) fn last_erased(&self) -> Option<Now> {
@@ -88,41 +88,41 @@ impl Retention {
         step: Option<KeptStep>,
         out: &mut EffectCollector,
     ) {
-        if let Some(kept) = self.kept.get_mut(node)
-            && kept.data.ordered != step
+        if let Some(kept) = self.retained_by_node.get_mut(node)
+            && kept.stored.ordered != step
             && !mutant!(ErasureNotStored)
         {
-            kept.data.ordered = step;
-            out.persist(StoreWrite::RetainedData(kept.data.clone()));
+            kept.stored.ordered = step;
+            out.persist(StoreWrite::RetainedData(kept.stored.clone()));
         }
     }
 
     pub(crate) fn key_destroyed(&mut self, node: &NodeId, out: &mut EffectCollector) {
-        let Some(kept) = self.kept.get(node) else {
+        let Some(kept) = self.retained_by_node.get(node) else {
             return;
         };
         let data = KeptData {
             key_destroyed: true,
             ordered: None,
-            ..kept.data.clone()
+            ..kept.stored.clone()
         };
         self.inherited_steps.remove(node);
         self.keep(data, out);
-        out.event(&ClusterEvent::Data(DataStep::KeyDestroyed {
+        out.event(&ClusterEvent::Data(KeptDataEvent::KeyDestroyed {
             node: node.clone(),
         }));
     }
 
     pub(crate) fn erased(&mut self, node: &NodeId, out: &mut EffectCollector) {
-        let Some(kept) = self.kept.remove(node) else {
+        let Some(kept) = self.retained_by_node.remove(node) else {
             return;
         };
         self.inherited_steps.remove(node);
         self.last_erased_at = Some(out.input_time.now);
 
         out.persist(StoreWrite::DataErased(node.clone()));
-        if kept.data.voted {
-            out.event(&ClusterEvent::Data(DataStep::DataRemoved {
+        if kept.stored.voted {
+            out.event(&ClusterEvent::Data(KeptDataEvent::DataRemoved {
                 node: node.clone(),
             }));
         }
@@ -131,7 +131,7 @@ impl Retention {
     /// Postpones a step at which the runtime failed, and withdraws this process's order for it. The
     /// machine may be unreachable for days, and its data may be needed by then.
     pub(crate) fn postpone(&mut self, node: &NodeId, out: &mut EffectCollector) {
-        if let Some(kept) = self.kept.get_mut(node) {
+        if let Some(kept) = self.retained_by_node.get_mut(node) {
             kept.retry_at = out.input_time.now + STEP_RETRY_DELAY;
         }
         self.order(node, self.inherited_steps.get(node).copied(), out);
@@ -140,11 +140,11 @@ impl Retention {
 
 /// The retained data of one node, with its deadlines on the monotonic clock of this process.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Kept {
+pub struct RetainedEntry {
     /// Durable part.
-    pub data: KeptData,
+    pub stored: KeptData,
     /// The data is kept at least until this time.
-    pub until: Now,
+    pub keep_until: Now,
     /// A failed step is not retried before this time.
     pub retry_at: Now,
 }

@@ -17,7 +17,7 @@ const REPORT_LAG: Duration = Duration::from_secs(1);
 
 /// How urgently a disk needs the space that retained data occupies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Pressure {
+pub(crate) enum DiskPressure {
     /// The disk has room.
     None,
     /// The disk is nearly full.
@@ -28,7 +28,7 @@ pub(crate) enum Pressure {
 
 /// Returns the pressure on the disk that holds `data`. Reports from before the last erasure are
 /// ignored, so that no more data is erased than necessary.
-pub(crate) fn pressure(cluster: &Cluster, data: &KeptData, now: Now) -> Pressure {
+pub(crate) fn pressure(cluster: &Cluster, data: &KeptData, now: Now) -> DiskPressure {
     let state = &cluster.kernel;
 
     // Only a runtime that keeps all nodes on one disk reports `no_space`.
@@ -37,7 +37,7 @@ pub(crate) fn pressure(cluster: &Cluster, data: &KeptData, now: Now) -> Pressure
         .preflight_fault()
         .is_some_and(|fault| fault.code == "no_space")
     {
-        return Pressure::NoRoom;
+        return DiskPressure::NoRoom;
     }
 
     let is_local = matches!(state.rules.platform, Platform::Processes | Platform::Docker);
@@ -83,8 +83,8 @@ pub(crate) fn pressure(cluster: &Cluster, data: &KeptData, now: Now) -> Pressure
     let new_node_bytes = typical_bytes.saturating_add(typical_bytes / MARGIN_DIVISOR);
 
     match free_bytes {
-        Some(free) if free < new_node_bytes => Pressure::NoRoom,
-        Some(free) if free < MIN_FREE_BYTES => Pressure::Low,
-        _ => Pressure::None,
+        Some(free) if free < new_node_bytes => DiskPressure::NoRoom,
+        Some(free) if free < MIN_FREE_BYTES => DiskPressure::Low,
+        _ => DiskPressure::None,
     }
 }

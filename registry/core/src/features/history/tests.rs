@@ -16,7 +16,7 @@ use axolotl_common::{
 use super::{
     disks::disk_warnings,
     expiry, restoration,
-    retention::Retention,
+    retention::DataRetention,
     review, serving,
     types::{KeptData, Release},
     volumes,
@@ -204,7 +204,7 @@ fn disk_with(data_gib: u64, free_gib: u64) -> NodeResourceUsage {
 }
 
 #[test]
-fn no_full_copy_is_designated_before_a_budget_is_tight() {
+fn no_node_is_chosen_to_keep_all_blocks_until_a_trusted_node_nears_its_disk_budget() {
     let mut network = Network::new(5);
     assert_eq!(
         (network.round(&ALL), network.designated()),
@@ -222,7 +222,7 @@ fn no_full_copy_is_designated_before_a_budget_is_tight() {
 }
 
 #[test]
-fn full_copies_are_chosen_by_budget_zone_and_what_they_hold() {
+fn full_history_nodes_are_chosen_by_disk_budget_zone_and_the_blocks_that_they_hold() {
     let table: [(&str, Change, &[u64]); 8] = [
         ("the oldest validators", |_| {}, &[1, 2]),
         (
@@ -270,7 +270,7 @@ fn full_copies_are_chosen_by_budget_zone_and_what_they_hold() {
 }
 
 #[test]
-fn pruning_waits_until_the_full_copies_have_promised() {
+fn pruning_waits_until_the_chosen_nodes_confirm_that_they_keep_every_block() {
     let mut network = Network::new(10);
     let keep = [(1, Directive::KeepHistory), (2, Directive::KeepHistory)];
     assert_eq!(network.round(&ALL), keep);
@@ -304,7 +304,7 @@ fn pruning_waits_until_the_full_copies_have_promised() {
 }
 
 #[test]
-fn a_permit_covers_what_every_full_copy_holds() {
+fn pruning_is_permitted_only_for_blocks_that_every_full_history_node_holds() {
     let table: [(&str, Change, Option<u64>); 9] = [
         ("complete", |_| {}, Some(100)),
         (
@@ -352,7 +352,7 @@ fn a_permit_covers_what_every_full_copy_holds() {
 }
 
 #[test]
-fn a_full_copy_gets_a_successor_after_a_long_silence_only() {
+fn a_full_history_node_is_replaced_only_after_a_long_silence() {
     let mut network = Network::pruning();
     for _ in 0..59 {
         network.round(&[2, 3, 4, 5]);
@@ -363,7 +363,7 @@ fn a_full_copy_gets_a_successor_after_a_long_silence_only() {
 }
 
 #[test]
-fn a_successor_needs_room_for_the_largest_full_copy() {
+fn a_new_full_history_node_needs_disk_space_for_the_largest_existing_copy() {
     let without_room = || {
         let mut network = Network::pruning();
         network.beats[0].resources = Some(disk_with(100, 100));
@@ -395,7 +395,7 @@ fn a_successor_needs_room_for_the_largest_full_copy() {
 }
 
 #[test]
-fn nobody_is_designated_unless_a_trusted_node_holds_the_first_block() {
+fn no_full_history_node_is_chosen_unless_a_trusted_node_holds_the_first_block() {
     let mut network = Network::new(10);
     for beat in &mut network.beats[..4] {
         beat.oldest_block = Height(60);
@@ -412,7 +412,7 @@ fn nobody_is_designated_unless_a_trusted_node_holds_the_first_block() {
 }
 
 #[test]
-fn a_full_copy_runs_and_its_data_stays_until_its_successor_has_every_block() {
+fn a_departing_full_history_node_and_its_data_stay_until_a_successor_keeps_every_block() {
     let mut network = Network::pruning();
     let kept = KeptData {
         ordered: None,
@@ -427,7 +427,7 @@ fn a_full_copy_runs_and_its_data_stays_until_its_successor_has_every_block() {
         key_destroyed: true,
         release: Release::None,
     };
-    network.state.retention = Retention::restored([kept].into_iter(), Duration::ZERO, 0);
+    network.state.retention = DataRetention::restored([kept].into_iter(), Duration::ZERO, 0);
     let is_needed = |network: &Network| {
         let Network { state, now, .. } = network;
         let serves = serving::serves_history(
@@ -437,7 +437,7 @@ fn a_full_copy_runs_and_its_data_stays_until_its_successor_has_every_block() {
         );
         (
             serves,
-            expiry::kept_shown(state, *now)[0]
+            expiry::kept_data_status(state, *now)[0]
                 .retention_reason
                 .is_some(),
         )
@@ -456,7 +456,7 @@ fn a_full_copy_runs_and_its_data_stays_until_its_successor_has_every_block() {
 }
 
 #[test]
-fn a_drained_full_copy_runs_until_others_are_known_to_hold_its_blocks() {
+fn a_drained_full_history_node_runs_until_other_nodes_are_known_to_hold_its_blocks() {
     let mut network = Network::pruning();
     network.record(5).keeps_all_blocks = true;
     network.record(5).requested_departure = Some(DepartureKind::Drain);
@@ -484,7 +484,7 @@ fn a_drained_full_copy_runs_until_others_are_known_to_hold_its_blocks() {
 }
 
 #[test]
-fn a_sync_on_the_same_disk_is_no_growth_and_the_rate_is_stored() {
+fn the_stored_disk_growth_rate_ignores_another_node_syncing_on_the_same_disk() {
     let mut network = Network::new(1);
     network.state.kernel.rules.disk_forecast_window = Duration::from_secs(720);
     // node1 and node2 share a disk, which grows by 1 MB a round: 8.64 GB a day.
@@ -511,7 +511,11 @@ fn a_sync_on_the_same_disk_is_no_growth_and_the_rate_is_stored() {
     network.beats[1].syncing = true;
     run(&mut network, 10, 100_000_000);
     let first = NodeId::numbered(1);
-    let status = status::status(&network.state, network.now, status::Overview::default());
+    let status = status::status(
+        &network.state,
+        network.now,
+        status::StatusOverview::default(),
+    );
     assert_eq!(status.nodes[&first].disk_full_in_days, Some(5));
     let warnings = network.warnings();
     assert!(
@@ -526,7 +530,7 @@ fn a_sync_on_the_same_disk_is_no_growth_and_the_rate_is_stored() {
 }
 
 #[test]
-fn the_volume_of_a_node_that_exited_on_a_full_disk_is_short() {
+fn the_volume_of_a_node_that_exited_on_a_full_disk_is_listed_for_expansion() {
     let mut state = state(4);
     for (number, code) in [(1, "disk_full"), (2, "no_port")] {
         let label = manage(&mut state, number);
@@ -541,7 +545,11 @@ fn the_volume_of_a_node_that_exited_on_a_full_disk_is_short() {
         node: NodeId::numbered(1),
         current_size_bytes: None,
     };
-    assert_eq!(volumes::short(&state.kernel, AT), [full]);
+    assert_eq!(volumes::volumes_to_expand(&state.kernel, AT), [full]);
     beat(&mut state, AT, 1, 100);
-    assert_eq!(volumes::short(&state.kernel, AT), [], "it runs again");
+    assert_eq!(
+        volumes::volumes_to_expand(&state.kernel, AT),
+        [],
+        "it runs again"
+    );
 }

@@ -130,7 +130,7 @@ impl KeptData {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
-pub enum DataStep {
+pub enum KeptDataEvent {
     /// The key of a replaced validator was destroyed.
     KeyDestroyed {
         /// Label of the node.
@@ -148,7 +148,7 @@ pub enum DataStep {
     },
 }
 
-impl DataStep {
+impl KeptDataEvent {
     /// Returns the kind of the event.
     pub fn kind(&self) -> EventKind {
         match self {
@@ -167,7 +167,7 @@ impl DataStep {
     }
 }
 
-impl fmt::Display for DataStep {
+impl fmt::Display for KeptDataEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::KeyDestroyed { node } => write!(
@@ -186,7 +186,7 @@ impl fmt::Display for DataStep {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
-pub enum KeptFor {
+pub enum RetentionReason {
     /// A quorum of the validators is missing, or its recovery is open.
     OpenRecovery,
     /// The epoch in force has not finalised a block.
@@ -207,7 +207,7 @@ pub enum KeptFor {
     LastArchive,
 }
 
-impl fmt::Display for KeptFor {
+impl fmt::Display for RetentionReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::LastArchive => {

@@ -21,7 +21,7 @@ const DISK_FULL: &str = "disk_full";
 
 /// Returns the volumes of managed nodes that are full, three quarters full, or half full and
 /// filling soon. Volumes never shrink, so a burst of load alone must not expand one.
-pub(crate) fn short(state: &KernelState, now: Now) -> Vec<VolumeToExpand> {
+pub(crate) fn volumes_to_expand(state: &KernelState, now: Now) -> Vec<VolumeToExpand> {
     let expansion_for = |node: &Node| {
         let managed = state.fleet.managed_of(&node.record)?;
         let Some((received_at, beat)) = &node.volatile.last_heartbeat else {

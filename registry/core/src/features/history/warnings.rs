@@ -7,7 +7,7 @@ use serde::Serialize;
 use strum::{IntoStaticStr, VariantNames};
 
 use super::{
-    copies::{self, Census},
+    copies::{self, BlockCensus},
     restoration,
 };
 use crate::{
@@ -155,7 +155,7 @@ impl fmt::Display for HistoryWarning {
 /// Returns the warnings that hold now.
 pub(crate) fn warnings(cluster: &Cluster, now: Now) -> Vec<HistoryWarning> {
     let state = &cluster.kernel;
-    let census = Census::of(cluster, &state.liveness_verdicts(now), now);
+    let census = BlockCensus::of(cluster, &state.liveness_verdicts(now), now);
     let Some(census) = census.filter(|_| !state.fleet.is_shut_down() && !mutant!(HistoryUnwatched))
     else {
         return Vec::new();
@@ -164,8 +164,8 @@ pub(crate) fn warnings(cluster: &Cluster, now: Now) -> Vec<HistoryWarning> {
     // An accepted loss needs no warning, and damaged blocks have a warning of their own.
     let explained = cluster.restoration.accepted().union(&census.damaged());
     let outlook = restoration::outlook(cluster, &census, now);
-    let mut lost = outlook.lost.without(&explained);
-    let mut restoring = outlook.restorable.without(&explained);
+    let mut lost = outlook.lost_blocks.without(&explained);
+    let mut restoring = outlook.restorable_blocks.without(&explained);
 
     // Blocks whose restoration has stalled are reported as missing.
     let has_stalled = !restoring.is_empty() && cluster.restoration.has_stalled(now);
@@ -189,7 +189,7 @@ pub(crate) fn warnings(cluster: &Cluster, now: Now) -> Vec<HistoryWarning> {
                 .or(stalled)
                 .or_else(|| first_read_failure(cluster)),
             archived,
-            needs_full_node: !lost.without(&census.fetchable).is_empty(),
+            needs_full_node: !lost.without(&census.fetchable_blocks).is_empty(),
             blocks: lost,
         });
     }
@@ -197,14 +197,14 @@ pub(crate) fn warnings(cluster: &Cluster, now: Now) -> Vec<HistoryWarning> {
         warnings.push(HistoryWarning::HistoryRestoring { blocks: restoring });
     }
 
-    let (scarce, wanted) = census.scarce();
+    let (scarce, wanted) = census.under_replicated();
     let scarce = scarce.without(&explained);
     if !scarce.is_empty() && !cluster.restoration.is_progressing(now) {
         warnings.push(HistoryWarning::HistoryCopiesLow {
             nodes: census
                 .holders
                 .iter()
-                .filter(|holder| holder.beat.block_retention.is_some())
+                .filter(|holder| holder.heartbeat.block_retention.is_some())
                 .filter(|holder| !scarce.without(&holder.blocks).is_empty())
                 .map(|holder| holder.node.record.label.clone())
                 .collect(),
@@ -240,7 +240,11 @@ fn first_read_failure(cluster: &Cluster) -> Option<Notice> {
 
 /// Returns the nodes that are down and may hold some of `blocks`. Nodes that are known to hold them
 /// come first, then nodes that keep the most history, then the oldest nodes.
-fn nodes_to_start(cluster: &Cluster, census: &Census<'_>, blocks: &BlockRanges) -> Vec<NodeId> {
+fn nodes_to_start(
+    cluster: &Cluster,
+    census: &BlockCensus<'_>,
+    blocks: &BlockRanges,
+) -> Vec<NodeId> {
     let state = &cluster.kernel;
     let rank = |node: &Node| {
         let record = &node.record;

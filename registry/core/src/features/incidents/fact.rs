@@ -32,7 +32,7 @@ impl<'a> TimedEvent<'a> {
 /// An event that may open an incident. Stops by the registry, as in an upgrade, and drains are not
 /// triggers.
 #[derive(Debug)]
-pub(crate) enum Trigger {
+pub(crate) enum IncidentTrigger {
     /// A node exited, was stopped, or is known to be faulty.
     Failure(NodeId),
     /// The registry does not hear a node, which need not be the node's fault.
@@ -44,7 +44,7 @@ pub(crate) enum Trigger {
     QuorumLost,
 }
 
-impl Trigger {
+impl IncidentTrigger {
     /// Returns the trigger in an event, with the event as its cause.
     pub(crate) fn of(event: &Event) -> Option<(Self, Notice)> {
         let trigger = match IncidentRelevantEvent::parse(event)? {

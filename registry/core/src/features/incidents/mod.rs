@@ -29,8 +29,8 @@ use self::fact::{IncidentFact, TimedEvent};
 use crate::types::{cluster_event::ClusterEvent, effect::MetricEvent};
 
 pub(crate) use self::{
-    fact::{Trigger, epoch_of},
-    timeline::Timeline,
+    fact::{IncidentTrigger, epoch_of},
+    timeline::IncidentTimeline,
 };
 
 /// The maximum number of incidents that are kept. The oldest ended incident is dropped first.
@@ -45,7 +45,7 @@ pub(crate) struct Incidents {
     /// The validators as of the last event.
     validators: BTreeSet<NodeId>,
     /// Oldest first.
-    timelines: VecDeque<Timeline>,
+    timelines: VecDeque<IncidentTimeline>,
     /// When the recovery under way opened its first ballot.
     recovery_started_ms: Option<u64>,
     /// Whether that recovery has signed its record. If so, the next epoch completes the recovery.
@@ -62,7 +62,7 @@ impl Incidents {
     }
 
     /// Returns the incidents, oldest first.
-    pub(crate) fn timelines(&self) -> &VecDeque<Timeline> {
+    pub(crate) fn timelines(&self) -> &VecDeque<IncidentTimeline> {
         &self.timelines
     }
 
@@ -73,16 +73,16 @@ impl Incidents {
 
     /// Returns the event that opens or continues an incident, unless the trigger repeats a known
     /// failure or concerns no validator.
-    pub(crate) fn detect(&self, trigger: Trigger, cause: Notice) -> Option<ClusterEvent> {
+    pub(crate) fn detect(&self, trigger: IncidentTrigger, cause: Notice) -> Option<ClusterEvent> {
         let awaiting = |node: &NodeId| self.timelines.iter().find(|timeline| timeline.awaits(node));
         let (is_new, node) = match trigger {
             // One crash has several events.
-            Trigger::Failure(node) | Trigger::Silence(node) => (
+            IncidentTrigger::Failure(node) | IncidentTrigger::Silence(node) => (
                 awaiting(&node).is_none_or(|timeline| !timeline.is_just_detected(&node)),
                 Some(node),
             ),
-            Trigger::GivenUp(node) => (awaiting(&node).is_none(), Some(node)),
-            Trigger::QuorumLost => (true, None),
+            IncidentTrigger::GivenUp(node) => (awaiting(&node).is_none(), Some(node)),
+            IncidentTrigger::QuorumLost => (true, None),
         };
 
         let concerns_validators = node
@@ -91,7 +91,7 @@ impl Incidents {
         (is_new && concerns_validators).then_some(ClusterEvent::IncidentDetected { node, cause })
     }
 
-    fn open_timelines(&mut self) -> impl Iterator<Item = &mut Timeline> {
+    fn open_timelines(&mut self) -> impl Iterator<Item = &mut IncidentTimeline> {
         self.timelines
             .iter_mut()
             .filter(|timeline| timeline.is_open())
@@ -112,7 +112,7 @@ impl Incidents {
             IncidentFact::Reached { node, stage } => {
                 let is_validator = self.validators.contains(&node);
                 // Any node without a seat may turn out to be the successor.
-                let concerned = |timeline: &&mut Timeline| {
+                let concerned = |timeline: &&mut IncidentTimeline| {
                     !is_validator || timeline.awaits(&node) || timeline.is_syncing(&node)
                 };
                 for timeline in self.open_timelines().filter(concerned) {
@@ -135,18 +135,19 @@ impl Incidents {
                 };
                 self.merge_open(cause, onset, |merged| merged.halted(event));
             }
-            IncidentFact::Resumed => self.open_timelines().for_each(Timeline::resumed),
+            IncidentFact::Resumed => self.open_timelines().for_each(IncidentTimeline::resumed),
             IncidentFact::Ballot => {
                 self.recovery_started_ms = self.recovery_started_ms.or(Some(event.wall_ms));
             }
             IncidentFact::RecoverySigned => {
                 self.is_recovery_signed = true;
-                self.open_timelines().for_each(Timeline::recovered);
+                self.open_timelines().for_each(IncidentTimeline::recovered);
             }
             IncidentFact::RecoveryEnded => {
                 self.recovery_started_ms = None;
                 self.is_recovery_signed = false;
-                self.open_timelines().for_each(Timeline::recovery_ended);
+                self.open_timelines()
+                    .for_each(IncidentTimeline::recovery_ended);
             }
             IncidentFact::Measured { incident, wait } => {
                 if let Some(timeline) = self
@@ -166,23 +167,24 @@ impl Incidents {
 
     /// Adds a validator's failure to the incident that it belongs to, or opens a new incident.
     fn failed(&mut self, node: NodeId, cause: Notice, event: TimedEvent<'_>) {
-        let newest =
-            |predicate: &dyn Fn(&Timeline) -> bool| self.timelines.iter().rposition(predicate);
+        let newest = |predicate: &dyn Fn(&IncidentTimeline) -> bool| {
+            self.timelines.iter().rposition(predicate)
+        };
         let existing_index = newest(&|timeline| timeline.awaits(&node))
-            .or_else(|| newest(&Timeline::is_outage))
+            .or_else(|| newest(&IncidentTimeline::is_outage))
             .or_else(|| newest(&|timeline| timeline.relapses(&node, event.wall_ms)));
 
         match existing_index {
             Some(index) => self.timelines[index].failed(node, event),
             None => {
-                let mut timeline = Timeline::new(cause, event);
+                let mut timeline = IncidentTimeline::new(cause, event);
                 timeline.failed(node, event);
                 self.add(timeline);
             }
         }
     }
 
-    fn add(&mut self, timeline: Timeline) {
+    fn add(&mut self, timeline: IncidentTimeline) {
         if self.timelines.len() == MAX_INCIDENTS {
             let ended = self
                 .timelines
@@ -199,20 +201,22 @@ impl Incidents {
         &mut self,
         cause: Notice,
         event: TimedEvent<'_>,
-        mark: impl FnOnce(&mut Timeline),
+        mark: impl FnOnce(&mut IncidentTimeline),
     ) {
         let timelines = std::mem::take(&mut self.timelines).into_iter();
-        let (open, ended): (VecDeque<_>, _) = timelines.partition(Timeline::is_open);
+        let (open, ended): (VecDeque<_>, _) = timelines.partition(IncidentTimeline::is_open);
         self.timelines = ended;
 
         let mut merged = open
             .into_iter()
-            .reduce(Timeline::merge)
-            .unwrap_or_else(|| Timeline::new(cause, event));
+            .reduce(IncidentTimeline::merge)
+            .unwrap_or_else(|| IncidentTimeline::new(cause, event));
         mark(&mut merged);
 
         self.add(merged);
-        self.timelines.make_contiguous().sort_by_key(Timeline::id);
+        self.timelines
+            .make_contiguous()
+            .sort_by_key(IncidentTimeline::id);
     }
 
     /// Handles a new validator set. Returns metrics for the replacements and the recovery that it
@@ -243,7 +247,7 @@ impl Incidents {
     pub(crate) fn awaited(&self) -> Vec<(NodeId, IncidentStage)> {
         let open = self.timelines.iter().filter(|timeline| timeline.is_open());
         let mut awaited = Vec::new();
-        for step in open.flat_map(Timeline::next_steps) {
+        for step in open.flat_map(IncidentTimeline::next_steps) {
             if !awaited.contains(&step) {
                 awaited.push(step);
             }

@@ -11,9 +11,9 @@ use axolotl_common::{
 };
 
 use super::{
-    Incidents, RELAPSE_WINDOW_MS, Timeline, Trigger,
-    samples::{NodeReading, Samples, WorstSinceLastSample},
-    waits::{self, WaitMeter, Waits, median},
+    IncidentTimeline, IncidentTrigger, Incidents, RELAPSE_WINDOW_MS,
+    samples::{NodeReading, SampleHistory, WorstSinceLastSample},
+    waits::{self, LongestWaitMeter, RecentBlockWaits, median},
 };
 use crate::{
     Now,
@@ -36,20 +36,20 @@ const AFTERMATH_MS: u64 = 1_000;
 
 /// Incidents and samples.
 #[derive(Debug)]
-pub(crate) struct Monitor {
+pub(crate) struct IncidentMonitor {
     incidents: Incidents,
-    samples: Samples,
-    waits: Waits,
+    samples: SampleHistory,
+    block_waits: RecentBlockWaits,
     /// A meter for each incident that is open or may relapse, by incident ID.
-    meters: BTreeMap<u64, WaitMeter>,
+    wait_meter_by_incident: BTreeMap<u64, LongestWaitMeter>,
     /// Whether the stored events are yet to be compared with the state.
     needs_epoch_check: bool,
-    last_sample_ms: u64,
+    last_sampled_at_ms: u64,
     /// The fewest voting validators at any detection of an incident since the last sample.
-    fewest_voting: Option<usize>,
+    fewest_voters_since_sample: Option<usize>,
 }
 
-impl Monitor {
+impl IncidentMonitor {
     /// Restores the incidents from the stored events, oldest first.
     pub(crate) fn restored(state: &KernelState, events: &[Event]) -> Self {
         let mut incidents = Incidents::new(validators_before(state, events));
@@ -59,25 +59,30 @@ impl Monitor {
         }
         Self {
             incidents,
-            samples: Samples::default(),
-            waits: Waits::default(),
-            meters: BTreeMap::new(),
+            samples: SampleHistory::default(),
+            block_waits: RecentBlockWaits::default(),
+            wait_meter_by_incident: BTreeMap::new(),
             needs_epoch_check: !events.is_empty(),
-            last_sample_ms: 0,
-            fewest_voting: None,
+            last_sampled_at_ms: 0,
+            fewest_voters_since_sample: None,
         }
     }
 
     /// Takes in the heartbeat that was just accepted from this key.
-    pub(crate) fn heard(&mut self, state: &KernelState, key: &PublicKey, at: ClockReadings) {
+    pub(crate) fn record_heartbeat(
+        &mut self,
+        state: &KernelState,
+        key: &PublicKey,
+        at: ClockReadings,
+    ) {
         let validator = state
             .nodes
             .by_key(key)
             .filter(|node| member_of(state, node).is_some());
         if let Some((_, beat)) = validator.and_then(|node| node.volatile.last_heartbeat.as_ref()) {
-            self.waits.record(at.wall_ms, beat);
-            for meter in self.meters.values_mut() {
-                meter.update(&self.waits, &beat.node_id);
+            self.block_waits.record(at.wall_ms, beat);
+            for meter in self.wait_meter_by_incident.values_mut() {
+                meter.update(&self.block_waits, &beat.node_id);
             }
         }
     }
@@ -91,7 +96,7 @@ impl Monitor {
         out: &mut EffectCollector,
     ) {
         let at = out.input_time;
-        let triggers: Vec<_> = out.events().filter_map(Trigger::of).collect();
+        let triggers: Vec<_> = out.events().filter_map(IncidentTrigger::of).collect();
         let mut followed = self.follow(out, 0);
         if std::mem::take(&mut self.needs_epoch_check) {
             self.repeat_lost_epoch(state, out);
@@ -100,10 +105,11 @@ impl Monitor {
 
         // Open or continue incidents. A zone under maintenance is expected to be down.
         for (trigger, cause) in triggers {
-            if matches!(&trigger, Trigger::Silence(node) if is_excused(state, node, at.now)) {
+            if matches!(&trigger, IncidentTrigger::Silence(node) if is_excused(state, node, at.now))
+            {
                 continue;
             }
-            if let Trigger::Silence(node) | Trigger::Failure(node) = &trigger
+            if let IncidentTrigger::Silence(node) | IncidentTrigger::Failure(node) = &trigger
                 && state.is_cordoned(node)
             {
                 continue;
@@ -115,7 +121,10 @@ impl Monitor {
                 // Remember the dip in voters, which may be over by the next sample.
                 let readings = readings(state, verdicts, at.now);
                 let voting = readings.iter().filter(|reading| reading.is_voting).count();
-                self.fewest_voting = Some(self.fewest_voting.map_or(voting, |n| n.min(voting)));
+                self.fewest_voters_since_sample = Some(
+                    self.fewest_voters_since_sample
+                        .map_or(voting, |n| n.min(voting)),
+                );
             }
         }
 
@@ -175,7 +184,7 @@ impl Monitor {
     fn measure(&mut self, state: &KernelState, out: &mut EffectCollector) {
         let at = out.input_time;
         let timeout_ms = state.rules.timings.unhealthy_after.as_millis() as u64;
-        let mut previous_meters = std::mem::take(&mut self.meters);
+        let mut previous_meters = std::mem::take(&mut self.wait_meter_by_incident);
 
         for timeline in self.incidents.timelines() {
             let incident = timeline.id();
@@ -184,12 +193,14 @@ impl Monitor {
                 // The incident cannot relapse any more, so its meter is dropped.
                 (_, Some(ended_ms)) if at.wall_ms >= ended_ms + RELAPSE_WINDOW_MS => continue,
                 (Some(meter), _) => meter,
-                (None, None) => WaitMeter::new(onset_ms(state, timeline, at), &self.waits),
+                (None, None) => {
+                    LongestWaitMeter::new(onset_ms(state, timeline, at), &self.block_waits)
+                }
                 (None, Some(_)) => continue,
             };
 
             if let Some(ended_ms) = ended_ms.filter(|_| !timeline.is_measured()) {
-                let witnesses = || meter.witnesses(&self.waits, timeline.nodes());
+                let witnesses = || meter.witnesses(&self.block_waits, timeline.nodes());
                 let covers_end = |(_, until): &(_, u64)| *until >= ended_ms + AFTERMATH_MS;
                 let is_due =
                     at.wall_ms >= ended_ms + timeout_ms || witnesses().all(|w| covers_end(&w));
@@ -201,7 +212,7 @@ impl Monitor {
                     });
                 }
             }
-            self.meters.insert(incident, meter);
+            self.wait_meter_by_incident.insert(incident, meter);
         }
     }
 
@@ -210,13 +221,13 @@ impl Monitor {
         // all these reports.
         let overlap_ms = state.rules.timings.heartbeat_interval.as_millis() as u64;
         let since =
-            std::mem::replace(&mut self.last_sample_ms, at.wall_ms).saturating_sub(overlap_ms);
-        let runs = self.waits.runs().values();
+            std::mem::replace(&mut self.last_sampled_at_ms, at.wall_ms).saturating_sub(overlap_ms);
+        let runs = self.block_waits.runs().values();
         let wait = median(runs.filter_map(|run| run.longest_after(since)));
 
         let worst = WorstSinceLastSample {
             longest_wait_ms: wait.map(|wait| wait.map_or(0, u64::from)),
-            fewest_voting: self.fewest_voting.take(),
+            fewest_voters: self.fewest_voters_since_sample.take(),
         };
         let readings = readings(state, verdicts, at.now);
         self.samples.take(at.now, &readings, worst);
@@ -224,11 +235,14 @@ impl Monitor {
 
     /// Returns the response to `GET /incidents`.
     pub(crate) fn incidents(&self) -> IncidentsResponse {
-        let shown = |timeline: &Timeline| {
-            let so_far = self.meters.get(&timeline.id()).and_then(|meter| {
-                let witnesses = meter.witnesses(&self.waits, timeline.nodes());
-                median(witnesses.map(|(wait, _)| wait))
-            });
+        let shown = |timeline: &IncidentTimeline| {
+            let so_far = self
+                .wait_meter_by_incident
+                .get(&timeline.id())
+                .and_then(|meter| {
+                    let witnesses = meter.witnesses(&self.block_waits, timeline.nodes());
+                    median(witnesses.map(|(wait, _)| wait))
+                });
             timeline.shown(so_far.map(|longest_wait_ms| ClientImpact {
                 longest_wait_for_block_ms: longest_wait_ms,
                 covers_whole_incident: false,
@@ -263,7 +277,7 @@ fn readings<'a>(
         let (at, beat) = node.volatile.last_heartbeat.as_ref()?;
         let is_fresh = now.saturating_sub(*at) < max_age || state.rules.is_recent(*at, now);
         (is_fresh && state.is_trusted(&node.record)).then(|| NodeReading {
-            beat,
+            heartbeat: beat,
             received_at: *at,
             is_validator: member_of(state, node).is_some(),
             is_voting: condition(state, verdicts, node, now)
@@ -323,7 +337,7 @@ fn validators_before(state: &KernelState, events: &[Event]) -> BTreeSet<NodeId> 
 
 /// Returns the earliest time at which the failure may have occurred: the last sign that its
 /// validators worked.
-fn onset_ms(state: &KernelState, timeline: &Timeline, at: ClockReadings) -> u64 {
+fn onset_ms(state: &KernelState, timeline: &IncidentTimeline, at: ClockReadings) -> u64 {
     let last_sign = |node: &Node| {
         let silence = state
             .validator_conduct

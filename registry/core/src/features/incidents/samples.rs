@@ -18,9 +18,10 @@ use axolotl_common::{
 };
 
 use self::series::{
-    COARSE_ROWS, FINE_ROWS,
-    Rollup::{self, Max, Mean, Min},
-    SAMPLE_INTERVAL, SAMPLES_PER_COARSE_ROW, SAMPLES_PER_DAY, Series, Tier,
+    COARSE_ROWS, FINE_ROWS, SAMPLE_INTERVAL, SAMPLES_PER_COARSE_ROW, SAMPLES_PER_DAY,
+    SampleResolution,
+    SampleRollup::{self, Max, Mean, Min},
+    SampleSeries,
 };
 use super::waits::median;
 use crate::{
@@ -40,10 +41,10 @@ const MAX_BYTES: usize = 3_000_000;
 const MAX_NODES_SHOWN: usize = 10;
 
 /// How each column of a node is downsampled, in the order of [`values_of`].
-const NODE_ROLLUPS: [Rollup; 8] = [Mean, Max, Min, Max, Mean, Max, Mean, Max];
+const NODE_ROLLUPS: [SampleRollup; 8] = [Mean, Max, Min, Max, Mean, Max, Mean, Max];
 /// How each column of the chain is downsampled: block rate, transaction rate, voting validators,
 /// longest wait, and the base fee in wei and in [`MWEI`].
-const CHAIN_ROLLUPS: [Rollup; 6] = [Mean, Mean, Min, Max, Max, Max];
+const CHAIN_ROLLUPS: [SampleRollup; 6] = [Mean, Mean, Min, Max, Max, Max];
 /// The base fee is stored in wei and in this unit, because a column in wei saturates at 2,000 gwei.
 const MWEI: u64 = 1_000_000;
 /// Sizes are stored in KiB.
@@ -51,12 +52,13 @@ const KIB: u64 = 1 << 10;
 /// Rates are stored per 1,000 s.
 const RATE_SCALE: u64 = 1_000;
 
-const _: () = assert!(MAX_SAMPLED_NODES * Series::<8>::BYTES + Series::<6>::BYTES <= MAX_BYTES);
+const _: () =
+    assert!(MAX_SAMPLED_NODES * SampleSeries::<8>::BYTES + SampleSeries::<6>::BYTES <= MAX_BYTES);
 
 /// The last heartbeat of a running node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NodeReading<'a> {
-    pub(crate) beat: &'a Heartbeat,
+    pub(crate) heartbeat: &'a Heartbeat,
     /// When the heartbeat arrived.
     pub(crate) received_at: Now,
     pub(crate) is_validator: bool,
@@ -69,26 +71,26 @@ pub(crate) struct WorstSinceLastSample {
     /// Longest wait for a block.
     pub(crate) longest_wait_ms: Option<u64>,
     /// Fewest validators that voted.
-    pub(crate) fewest_voting: Option<usize>,
+    pub(crate) fewest_voters: Option<usize>,
 }
 
 /// The counters of a validator, from which rates follow.
 #[derive(Clone, Copy, Debug)]
-struct Counters {
+struct ValidatorCounters {
     received_at: Now,
     incarnation: u64,
     height: u64,
-    transactions: Option<u64>,
+    committed_transactions: Option<u64>,
 }
 
-impl Counters {
+impl ValidatorCounters {
     fn of(reading: &NodeReading<'_>) -> Self {
         Self {
             received_at: reading.received_at,
-            incarnation: reading.beat.incarnation,
-            height: reading.beat.height.0,
-            transactions: reading
-                .beat
+            incarnation: reading.heartbeat.incarnation,
+            height: reading.heartbeat.height.0,
+            committed_transactions: reading
+                .heartbeat
                 .commit_stats
                 .map(|commits| commits.committed_transactions),
         }
@@ -110,25 +112,25 @@ impl Counters {
 
 #[derive(Debug)]
 struct NodeSamples {
-    series: Series<8>,
+    series: SampleSeries<8>,
     is_validator: bool,
 }
 
 /// The samples of the last day.
 #[derive(Debug)]
-pub(crate) struct Samples {
-    chain: Series<6>,
+pub(crate) struct SampleHistory {
+    chain_series: SampleSeries<6>,
     nodes: BTreeMap<NodeId, NodeSamples>,
     /// Counters of the validators that voted at the last sample.
-    counters: BTreeMap<NodeId, Counters>,
+    last_validator_counters: BTreeMap<NodeId, ValidatorCounters>,
 }
 
-impl Default for Samples {
+impl Default for SampleHistory {
     fn default() -> Self {
         Self {
-            chain: Series::new(),
+            chain_series: SampleSeries::new(),
             nodes: BTreeMap::new(),
-            counters: BTreeMap::new(),
+            last_validator_counters: BTreeMap::new(),
         }
     }
 }
@@ -155,11 +157,11 @@ fn values_of(beat: &Heartbeat) -> [Option<u64>; 8] {
     ]
 }
 
-impl Samples {
+impl SampleHistory {
     /// Returns whether the next sample is due. None is taken at the start, when no node has
     /// reported yet.
     pub(crate) fn is_due(&self, now: Now) -> bool {
-        sample_at(now) > self.chain.newest()
+        sample_at(now) > self.chain_series.newest()
     }
 
     /// Takes a sample of the running nodes.
@@ -171,27 +173,32 @@ impl Samples {
     ) {
         let sample = sample_at(now);
         let voters = readings.iter().filter(|reading| reading.is_voting);
-        let base_fee = median(voters.clone().filter_map(|voter| voter.beat.base_fee));
-        let counters = voters.map(|voter| (voter.beat.node_id.clone(), Counters::of(voter)));
-        let before = std::mem::replace(&mut self.counters, counters.collect());
-        let rate = |counter: fn(Counters) -> Option<u64>| {
-            let counters = self.counters.iter();
+        let base_fee = median(voters.clone().filter_map(|voter| voter.heartbeat.base_fee));
+        let counters = voters.map(|voter| {
+            (
+                voter.heartbeat.node_id.clone(),
+                ValidatorCounters::of(voter),
+            )
+        });
+        let before = std::mem::replace(&mut self.last_validator_counters, counters.collect());
+        let rate = |counter: fn(ValidatorCounters) -> Option<u64>| {
+            let counters = self.last_validator_counters.iter();
             median(counters.filter_map(|(node, now)| now.rate(*before.get(node)?, counter)))
         };
 
         let fewest_voting = self
-            .counters
+            .last_validator_counters
             .len()
-            .min(worst.fewest_voting.unwrap_or(usize::MAX));
+            .min(worst.fewest_voters.unwrap_or(usize::MAX));
         let chain = [
             rate(|counters| Some(counters.height)),
-            rate(|counters| counters.transactions),
+            rate(|counters| counters.committed_transactions),
             Some(fewest_voting as u64),
             worst.longest_wait_ms,
             base_fee,
             base_fee.map(|wei| wei / MWEI),
         ];
-        self.chain.put(sample, chain, CHAIN_ROLLUPS);
+        self.chain_series.put(sample, chain, CHAIN_ROLLUPS);
 
         // Forget the nodes that have had no sample for a day.
         self.nodes
@@ -200,14 +207,14 @@ impl Samples {
         // Known nodes come first, so that a new one never displaces a node that runs.
         let mut readings = readings.to_vec();
         readings.sort_by_key(|reading| {
-            let is_new = !self.nodes.contains_key(&reading.beat.node_id);
+            let is_new = !self.nodes.contains_key(&reading.heartbeat.node_id);
             (is_new, !reading.is_validator)
         });
         for reading in &readings {
             if let Some(node) = self.slot_for(reading, sample) {
                 node.is_validator = reading.is_validator;
                 node.series
-                    .put(sample, values_of(reading.beat), NODE_ROLLUPS);
+                    .put(sample, values_of(reading.heartbeat), NODE_ROLLUPS);
             }
         }
     }
@@ -216,7 +223,7 @@ impl Samples {
     /// departed first. If no node has departed, only a validator gets a slot, by evicting a node
     /// without a seat.
     fn slot_for(&mut self, reading: &NodeReading<'_>, sample: u64) -> Option<&mut NodeSamples> {
-        let label = &reading.beat.node_id;
+        let label = &reading.heartbeat.node_id;
         if !self.nodes.contains_key(label) && self.nodes.len() >= MAX_SAMPLED_NODES {
             let rank = |node: &NodeSamples| (node.series.newest(), node.is_validator);
             let (dropped, lowest) = self.nodes.iter().min_by_key(|(_, node)| rank(node))?;
@@ -228,7 +235,7 @@ impl Samples {
         }
 
         let new = || NodeSamples {
-            series: Series::new(),
+            series: SampleSeries::new(),
             is_validator: false,
         };
         Some(self.nodes.entry(label.clone()).or_insert_with(new))
@@ -243,7 +250,7 @@ impl Samples {
             .filter(|(_, node)| node.series.newest() >= since)
             .collect();
         nodes.sort_by_key(|(label, node)| {
-            let age = self.chain.newest() - node.series.newest();
+            let age = self.chain_series.newest() - node.series.newest();
             (age, !node.is_validator, label.number())
         });
         nodes.into_iter().map(|(label, _)| label.clone()).collect()
@@ -258,21 +265,29 @@ impl Samples {
         wanted: Option<&[NodeId]>,
     ) -> TimeSeriesResponse {
         let (tier, samples_per_row, row_count) = match range {
-            SampleTimeRange::TenMinutes => (Tier::Fine, 1, FINE_ROWS / 6),
-            SampleTimeRange::Hour => (Tier::Fine, 1, FINE_ROWS),
+            SampleTimeRange::TenMinutes => (SampleResolution::Fine, 1, FINE_ROWS / 6),
+            SampleTimeRange::Hour => (SampleResolution::Fine, 1, FINE_ROWS),
             // Less than an hour has been sampled, so the fine rows cover everything.
-            _ if self.chain.newest() < FINE_ROWS => (Tier::Fine, 1, FINE_ROWS),
-            SampleTimeRange::SixHours => (Tier::Coarse, SAMPLES_PER_COARSE_ROW, COARSE_ROWS / 4),
-            SampleTimeRange::Day => (Tier::Coarse, SAMPLES_PER_COARSE_ROW, COARSE_ROWS),
+            _ if self.chain_series.newest() < FINE_ROWS => (SampleResolution::Fine, 1, FINE_ROWS),
+            SampleTimeRange::SixHours => (
+                SampleResolution::Coarse,
+                SAMPLES_PER_COARSE_ROW,
+                COARSE_ROWS / 4,
+            ),
+            SampleTimeRange::Day => (
+                SampleResolution::Coarse,
+                SAMPLES_PER_COARSE_ROW,
+                COARSE_ROWS,
+            ),
         };
-        let end = self.chain.newest() / samples_per_row + 1;
+        let end = self.chain_series.newest() / samples_per_row + 1;
         let rows = end.saturating_sub(row_count)..end;
         let step_s = samples_per_row * SAMPLE_INTERVAL.as_secs();
         let age = at.now.saturating_sub(Now::from_secs(rows.start * step_s));
 
         let of_chain = |column| {
             rows.clone()
-                .map(move |row| self.chain.get(tier, row, column))
+                .map(move |row| self.chain_series.get(tier, row, column))
         };
         let per_second = |rate: Option<u64>| Some(rate? as f64 / RATE_SCALE as f64);
         let base_fee =

@@ -137,7 +137,7 @@ impl Log {
             out.event(&occurrence);
             let event = out.events().next().unwrap().clone();
             self.counts.extend(self.incidents.follow(&event));
-            let trigger = Trigger::of(&event).filter(|_| self.detects);
+            let trigger = IncidentTrigger::of(&event).filter(|_| self.detects);
             let detected =
                 trigger.and_then(|(trigger, cause)| self.incidents.detect(trigger, cause));
             detected.iter().for_each(|detected| out.event(detected));
@@ -167,7 +167,7 @@ fn steps(incident: &Incident) -> Vec<(IncidentStage, u64)> {
 }
 
 #[test]
-fn each_way_of_healing_is_one_incident() {
+fn a_validator_failure_is_recorded_as_one_incident_however_it_is_healed() {
     let how = CrashCause::ExitStatusUnknown;
     let crashed = failed(
         3,
@@ -331,7 +331,7 @@ fn a_recovery_merges_the_failures_that_cost_the_quorum() {
 }
 
 #[test]
-fn a_quorum_that_returns_is_no_recovery() {
+fn an_incident_is_not_counted_as_a_recovery_if_the_quorum_returns_by_itself() {
     let (unsealed, quorum) = (3, 3);
     let registry_restarted = ClusterEvent::Started {
         registry_start_counter: 2,

@@ -16,10 +16,10 @@ pub(super) const MAX_STEPS: usize = 64;
 
 /// The course of one incident.
 #[derive(Debug)]
-pub(crate) struct Timeline {
+pub(crate) struct IncidentTimeline {
     id: u64,
     cause: Notice,
-    detected_ms: u64,
+    detected_at_ms: u64,
     /// The validators that failed; at most [`MAX_MEMBERS`].
     failed_nodes: Vec<NodeId>,
     /// The nodes that took the failed validators' seats; at most [`MAX_MEMBERS`].
@@ -35,8 +35,8 @@ pub(crate) struct Timeline {
     /// Whether blocks have stopped, which also keeps the incident open.
     is_halted: bool,
     /// Whether a recovery signed its record during the incident.
-    is_recovered: bool,
-    ended_ms: Option<u64>,
+    is_recovery_signed: bool,
+    ended_at_ms: Option<u64>,
     impact: Option<ClientImpact>,
 }
 
@@ -47,12 +47,12 @@ fn push_unique(list: &mut Vec<NodeId>, node: &NodeId) {
     }
 }
 
-impl Timeline {
+impl IncidentTimeline {
     pub(super) fn new(cause: Notice, TimedEvent { event, wall_ms }: TimedEvent<'_>) -> Self {
         Self {
             id: event.id,
             cause,
-            detected_ms: wall_ms,
+            detected_at_ms: wall_ms,
             failed_nodes: Vec::new(),
             successors: Vec::new(),
             expected_successor: None,
@@ -60,8 +60,8 @@ impl Timeline {
             steps: Vec::new(),
             is_recovering: false,
             is_halted: false,
-            is_recovered: false,
-            ended_ms: None,
+            is_recovery_signed: false,
+            ended_at_ms: None,
             impact: None,
         }
     }
@@ -71,11 +71,11 @@ impl Timeline {
     }
 
     pub(crate) fn detected_ms(&self) -> u64 {
-        self.detected_ms
+        self.detected_at_ms
     }
 
     pub(crate) fn ended_ms(&self) -> Option<u64> {
-        self.ended_ms
+        self.ended_at_ms
     }
 
     /// Returns the validators that failed.
@@ -84,7 +84,7 @@ impl Timeline {
     }
 
     pub(crate) fn is_open(&self) -> bool {
-        self.ended_ms.is_none()
+        self.ended_at_ms.is_none()
     }
 
     pub(crate) fn is_measured(&self) -> bool {
@@ -103,9 +103,9 @@ impl Timeline {
     /// Returns whether another failure of this validator belongs to this incident.
     pub(super) fn relapses(&self, node: &NodeId, wall_ms: u64) -> bool {
         let is_recent = |ended: u64| wall_ms.saturating_sub(ended) < RELAPSE_WINDOW_MS;
-        !self.is_recovered
+        !self.is_recovery_signed
             && self.failed_nodes.contains(node)
-            && self.ended_ms.is_none_or(is_recent)
+            && self.ended_at_ms.is_none_or(is_recent)
     }
 
     fn last_stage(&self, node: &NodeId) -> Option<IncidentStage> {
@@ -162,7 +162,7 @@ impl Timeline {
 
     pub(super) fn failed(&mut self, node: NodeId, event: TimedEvent<'_>) {
         // A relapse reopens the incident.
-        self.ended_ms = None;
+        self.ended_at_ms = None;
         self.impact = None;
 
         push_unique(&mut self.failed_nodes, &node);
@@ -245,7 +245,7 @@ impl Timeline {
     }
 
     pub(super) fn recovered(&mut self) {
-        self.is_recovered = true;
+        self.is_recovery_signed = true;
     }
 
     /// Records that no recovery is under way any more.
@@ -255,7 +255,7 @@ impl Timeline {
 
     pub(super) fn end_if_healed(&mut self, wall_ms: u64) {
         if self.down_since_ms.is_empty() && !self.is_outage() {
-            self.ended_ms = Some(wall_ms);
+            self.ended_at_ms = Some(wall_ms);
             self.expected_successor = None;
         }
     }
@@ -290,7 +290,7 @@ impl Timeline {
                 .any(|step| step.stage == IncidentStage::Seated)
         };
 
-        if self.is_recovered {
+        if self.is_recovery_signed {
             Resolution::Recovery
         } else if any_started(&self.successors) {
             Resolution::Replacement
@@ -319,10 +319,10 @@ impl Timeline {
                 .cloned()
                 .collect(),
             steps: steps.cloned().collect(),
-            resolution: self.ended_ms.map(|_| self.resolution()),
+            resolution: self.ended_at_ms.map(|_| self.resolution()),
             duration_ms: self
-                .ended_ms
-                .map(|wall_ms| wall_ms.saturating_sub(self.detected_ms)),
+                .ended_at_ms
+                .map(|wall_ms| wall_ms.saturating_sub(self.detected_at_ms)),
             impact: self.impact.or(so_far),
         }
     }

@@ -30,49 +30,53 @@ pub(crate) fn median<T: Ord>(values: impl Iterator<Item = T>) -> Option<T> {
 #[derive(Debug)]
 pub(crate) struct HeartbeatRun {
     /// Arrival of the first heartbeat.
-    pub(crate) first_ms: u64,
+    pub(crate) first_arrival_ms: u64,
     /// Arrival of the last heartbeat.
-    pub(crate) last_ms: u64,
+    pub(crate) last_arrival_ms: u64,
     /// Incarnation and sequence number of the last heartbeat.
-    last_position: (u64, u64),
-    entries: VecDeque<WaitEntry>,
+    last_incarnation_and_sequence: (u64, u64),
+    wait_entries: VecDeque<WaitEntry>,
 }
 
-/// The longest wait in the reports that arrived from `first_ms` to `last_ms`.
+/// The longest wait in the reports that arrived from `first_ms` to `last_arrival_ms`.
 #[derive(Debug)]
 struct WaitEntry {
-    first_ms: u64,
-    last_ms: u64,
-    wait: Wait,
+    first_arrival_ms: u64,
+    last_arrival_ms: u64,
+    longest_wait: Wait,
 }
 
 impl HeartbeatRun {
     /// Returns the longest wait in the reports that arrived after `since_ms`; `None` if there is no
     /// such report.
     pub(crate) fn longest_after(&self, since_ms: u64) -> Option<Wait> {
-        let newer = self.entries.iter().filter(|entry| entry.last_ms > since_ms);
-        newer.map(|entry| entry.wait).max()
+        let newer = self
+            .wait_entries
+            .iter()
+            .filter(|entry| entry.last_arrival_ms > since_ms);
+        newer.map(|entry| entry.longest_wait).max()
     }
 }
 
 /// The recent reports of the validators.
 #[derive(Debug, Default)]
-pub(crate) struct Waits {
-    runs: BTreeMap<NodeId, HeartbeatRun>,
+pub(crate) struct RecentBlockWaits {
+    runs_by_validator: BTreeMap<NodeId, HeartbeatRun>,
 }
 
-impl Waits {
+impl RecentBlockWaits {
     /// Returns the current run of each validator that reports.
     pub(crate) fn runs(&self) -> &BTreeMap<NodeId, HeartbeatRun> {
-        &self.runs
+        &self.runs_by_validator
     }
 
     /// Records a validator's heartbeat, and forgets validators that no longer report.
     pub(crate) fn record(&mut self, wall_ms: u64, beat: &Heartbeat) {
         let is_recent = |at: u64| wall_ms.abs_diff(at) <= REPORT_TTL_MS;
-        self.runs.retain(|_, run| is_recent(run.last_ms));
+        self.runs_by_validator
+            .retain(|_, run| is_recent(run.last_arrival_ms));
 
-        let previous_run = self.runs.remove(&beat.node_id);
+        let previous_run = self.runs_by_validator.remove(&beat.node_id);
         let Some(report) = beat.commit_stats else {
             return;
         };
@@ -80,20 +84,22 @@ impl Waits {
         // A missed heartbeat or a restart of the validator starts a new run.
         let previous_position = (beat.incarnation, beat.sequence_number.saturating_sub(1));
         let (first_ms, mut entries) = match previous_run {
-            Some(run) if run.last_position == previous_position => (run.first_ms, run.entries),
+            Some(run) if run.last_incarnation_and_sequence == previous_position => {
+                (run.first_arrival_ms, run.wait_entries)
+            }
             _ => (wall_ms, VecDeque::new()),
         };
 
-        entries.retain(|entry| is_recent(entry.last_ms));
+        entries.retain(|entry| is_recent(entry.last_arrival_ms));
         match entries.back_mut() {
-            Some(entry) if wall_ms.abs_diff(entry.first_ms) < MERGE_WINDOW_MS => {
-                entry.last_ms = wall_ms;
-                entry.wait = entry.wait.max(report.longest_wait_for_block_ms);
+            Some(entry) if wall_ms.abs_diff(entry.first_arrival_ms) < MERGE_WINDOW_MS => {
+                entry.last_arrival_ms = wall_ms;
+                entry.longest_wait = entry.longest_wait.max(report.longest_wait_for_block_ms);
             }
             _ => entries.push_back(WaitEntry {
-                first_ms: wall_ms,
-                last_ms: wall_ms,
-                wait: report.longest_wait_for_block_ms,
+                first_arrival_ms: wall_ms,
+                last_arrival_ms: wall_ms,
+                longest_wait: report.longest_wait_for_block_ms,
             }),
         }
         if entries.len() > MAX_ENTRIES {
@@ -101,37 +107,40 @@ impl Waits {
         }
 
         let run = HeartbeatRun {
-            first_ms,
-            last_ms: wall_ms,
-            last_position: (beat.incarnation, beat.sequence_number),
-            entries,
+            first_arrival_ms: first_ms,
+            last_arrival_ms: wall_ms,
+            last_incarnation_and_sequence: (beat.incarnation, beat.sequence_number),
+            wait_entries: entries,
         };
-        self.runs.insert(beat.node_id.clone(), run);
+        self.runs_by_validator.insert(beat.node_id.clone(), run);
     }
 }
 
 /// Measures the longest wait since a given moment, over a period of any length.
 #[derive(Debug)]
-pub(crate) struct WaitMeter {
+pub(crate) struct LongestWaitMeter {
     since_ms: u64,
     longest_by_witness: BTreeMap<NodeId, Wait>,
 }
 
-impl WaitMeter {
+impl LongestWaitMeter {
     /// Starts at a moment that lies at most [`REPORT_TTL_MS`] in the past.
-    pub(crate) fn new(since_ms: u64, waits: &Waits) -> Self {
+    pub(crate) fn new(since_ms: u64, waits: &RecentBlockWaits) -> Self {
         let mut meter = Self {
             since_ms,
             longest_by_witness: BTreeMap::new(),
         };
-        waits.runs.keys().for_each(|node| meter.update(waits, node));
+        waits
+            .runs_by_validator
+            .keys()
+            .for_each(|node| meter.update(waits, node));
         meter
     }
 
     /// Takes in the newest report of a validator.
-    pub(crate) fn update(&mut self, waits: &Waits, node: &NodeId) {
-        let run = waits.runs.get(node);
-        match run.filter(|run| run.first_ms <= self.since_ms) {
+    pub(crate) fn update(&mut self, waits: &RecentBlockWaits, node: &NodeId) {
+        let run = waits.runs_by_validator.get(node);
+        match run.filter(|run| run.first_arrival_ms <= self.since_ms) {
             Some(run) => {
                 let longest = self.longest_by_witness.entry(node.clone()).or_default();
                 *longest = (*longest).max(run.longest_after(self.since_ms).flatten());
@@ -146,12 +155,14 @@ impl WaitMeter {
     /// Returns each witness's longest wait, and the time up to which it has reported.
     pub(crate) fn witnesses<'a>(
         &'a self,
-        waits: &'a Waits,
+        waits: &'a RecentBlockWaits,
         excluded: &'a [NodeId],
     ) -> impl Iterator<Item = (Wait, u64)> + 'a {
         self.longest_by_witness
             .iter()
             .filter(|(node, _)| !excluded.contains(node))
-            .filter_map(|(node, wait)| Some((*wait, waits.runs.get(node)?.last_ms)))
+            .filter_map(|(node, wait)| {
+                Some((*wait, waits.runs_by_validator.get(node)?.last_arrival_ms))
+            })
     }
 }

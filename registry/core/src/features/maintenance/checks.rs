@@ -18,7 +18,7 @@ use crate::{
     features::{
         health::{
             deployment::zone_at,
-            readiness::{Deployment, Outage},
+            readiness::{HealingDependencies, Outage},
         },
         scaling::{spare_reports, spares},
         upgrades::rollout,
@@ -40,7 +40,7 @@ use crate::{
 /// Everything that the checks read, at one moment.
 pub(crate) struct ZoneCheck<'a> {
     pub(crate) cluster: &'a Cluster,
-    pub(crate) deployment: Deployment<'a>,
+    pub(crate) deployment: HealingDependencies<'a>,
     pub(crate) control: &'a ControlPlane,
     pub(crate) verdicts: LivenessVerdicts,
     pub(crate) now: Now,
@@ -207,7 +207,7 @@ impl ZoneCheck<'_> {
         // An upgrade that was requested during the maintenance waits for the maintenance to end, so
         // it is no obstacle.
         let is_upgrading = rollout::rollout(self.cluster, self.now).is_some_and(|rollout| {
-            rollout.turn.is_some()
+            rollout.current_turn.is_some()
                 || (rollout.phase.is_active() && observed.zone_cordon.as_ref().is_none())
         });
         if is_upgrading {
@@ -217,7 +217,7 @@ impl ZoneCheck<'_> {
         self.check_control_plane(zone)?;
 
         let moves = shortfall(observed, zone);
-        let additions = self.deployment.additions(Outage::Zone(Some(zone)));
+        let additions = self.deployment.addable_node_count(Outage::Zone(Some(zone)));
         let possible = movable_seat_count(observed, zone, additions);
         if possible < moves {
             return Err(MaintenanceRefusal::SeatsCannotMove { moves, possible });
@@ -278,7 +278,7 @@ impl ZoneCheck<'_> {
             .filter(|member| is_up(member))
             .count()
             - lost;
-        let needed = self.deployment.store.needed;
+        let needed = self.deployment.store_placement.required_processes;
         if left < needed {
             return Err(MaintenanceRefusal::StoreNeedsZone { left, needed });
         }

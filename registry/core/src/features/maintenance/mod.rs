@@ -39,7 +39,7 @@ use crate::{
 #[derive(Clone, Debug)]
 pub struct Maintenance {
     reservation: Option<Reservation>,
-    requested_at: Now,
+    last_requested_at: Now,
 }
 
 impl Maintenance {
@@ -47,7 +47,7 @@ impl Maintenance {
         Self {
             reservation,
             // Every report that this process receives is newer than the request.
-            requested_at: Now::ZERO,
+            last_requested_at: Now::ZERO,
         }
     }
 
@@ -88,12 +88,12 @@ impl Maintenance {
 
     /// Returns whether a report of this time is no older than the operator's last request.
     pub(crate) fn is_fresh(&self, at: Now) -> bool {
-        at >= self.requested_at
+        at >= self.last_requested_at
     }
 
     /// Stores an operator's request. Earlier reports no longer count.
     pub(crate) fn request(&mut self, reservation: Reservation, out: &mut EffectCollector) {
-        self.requested_at = out.input_time.now;
+        self.last_requested_at = out.input_time.now;
         self.put(Some(reservation), out);
     }
 

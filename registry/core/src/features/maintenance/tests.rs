@@ -135,7 +135,7 @@ fn probe(site: &mut Site<'_>, prefix: &str, down: &[u8]) {
 }
 
 #[test]
-fn each_machine_goes_in_turn_without_a_replacement_or_a_warning() {
+fn maintenance_of_each_machine_in_turn_causes_no_incident_or_warning() {
     let mut disk = disk();
     let mut site = site(&mut disk, &USUAL);
     for machine in 1..=3 {
@@ -173,7 +173,7 @@ fn each_machine_goes_in_turn_without_a_replacement_or_a_warning() {
 }
 
 #[test]
-fn a_refusal_names_its_reason_and_reserves_nothing() {
+fn a_refused_maintenance_request_names_its_reason_and_reserves_no_zone() {
     let mut disk = disk();
     let mut site = site(&mut disk, &[1, 1, 2, 3, 1]);
     for (machine, duration_s, code) in [
@@ -194,7 +194,7 @@ fn a_refusal_names_its_reason_and_reserves_nothing() {
 }
 
 #[test]
-fn heartbeats_from_before_a_request_prove_nothing() {
+fn starting_or_ending_maintenance_waits_for_heartbeats_newer_than_the_request() {
     let mut disk = disk();
     let mut site = site(&mut disk, &USUAL[..4]);
     begin(&mut site, 3);
@@ -207,7 +207,7 @@ fn heartbeats_from_before_a_request_prove_nothing() {
 }
 
 #[test]
-fn etcd_must_tolerate_the_loss_and_be_whole_again() {
+fn maintenance_starts_only_if_etcd_can_lose_the_zone_and_ends_once_all_its_members_are_back() {
     // On the nodes' machines, and on hosts of unknown place.
     for prefix in ["m", "etcd"] {
         let mut disk = disk();
@@ -236,7 +236,7 @@ fn etcd_must_tolerate_the_loss_and_be_whole_again() {
 }
 
 #[test]
-fn a_reservation_survives_the_registry_and_expires_with_a_warning() {
+fn a_maintenance_window_survives_a_registry_restart_and_expires_with_a_warning() {
     let mut disk = disk();
     let mut site = site(&mut disk, &USUAL);
     begin(&mut site, 3);
@@ -260,7 +260,7 @@ fn a_reservation_survives_the_registry_and_expires_with_a_warning() {
 }
 
 #[test]
-fn a_machine_that_is_removed_or_wiped_does_not_hold_up_the_end() {
+fn maintenance_can_end_although_its_machine_was_removed_or_wiped() {
     for is_wiped in [false, true] {
         let mut disk = disk();
         let mut site = site(&mut disk, &USUAL);
@@ -287,7 +287,7 @@ fn a_machine_that_is_removed_or_wiped_does_not_hold_up_the_end() {
 }
 
 #[test]
-fn only_a_failure_takes_a_spare_of_the_reserved_zone() {
+fn a_standby_in_the_zone_under_maintenance_becomes_a_validator_only_to_replace_a_failed_one() {
     let mut disk = disk();
     let mut site = site(&mut disk, &[1, 2, 3, 4, 4]);
     begin(&mut site, 4);
@@ -301,7 +301,7 @@ fn only_a_failure_takes_a_spare_of_the_reserved_zone() {
 }
 
 #[test]
-fn a_lost_quorum_frees_the_reserved_seat() {
+fn a_validator_that_is_down_for_maintenance_is_due_for_replacement_once_the_quorum_is_lost() {
     let mut disk = disk();
     let mut site = site(&mut disk, &USUAL);
     begin(&mut site, 3);
@@ -318,7 +318,7 @@ fn a_lost_quorum_frees_the_reserved_seat() {
 }
 
 #[test]
-fn seats_move_back_before_the_maintenance_ends() {
+fn validators_move_back_to_their_zone_before_its_maintenance_ends() {
     let mut disk = disk();
     let mut site = site(&mut disk, &[1, 1, 2, 2, 2]);
     begin(&mut site, 1);
@@ -347,7 +347,7 @@ fn endorse(site: &mut Site<'_>, node: u8, owner: u8) {
 }
 
 #[test]
-fn an_owned_seat_moves_only_to_its_owners_spare() {
+fn maintenance_replaces_an_organisations_validator_only_with_a_standby_that_it_has_endorsed() {
     let mut disk = disk();
     let mut site = Site::start_with(&mut disk, owned_settings(), &USUAL);
     endorse(&mut site, 5, 3);
@@ -374,7 +374,7 @@ fn an_owned_seat_moves_only_to_its_owners_spare() {
 }
 
 #[test]
-fn beside_a_seat_that_waits_for_its_owner_a_zone_goes_once_its_own_seat_has_moved() {
+fn with_a_failed_validator_unreplaced_maintenance_needs_the_zones_validator_moved_out_first() {
     let mut disk = disk();
     let mut site = Site::start_with(&mut disk, owned_settings(), &[1, 2, 3, 4, 5, 6]);
     site.running.remove(&4);

@@ -10,7 +10,7 @@ use crate::{
     Now,
     cluster::Cluster,
     features::{
-        health::{deployment::zone_at, warnings::Warning},
+        health::{deployment::zone_at, warnings::OperatorWarning},
         history::disks::DiskWarning,
     },
     kernel::{
@@ -52,16 +52,16 @@ pub(crate) fn shown(check: &ZoneCheck<'_>, reservation: &Reservation) -> Mainten
 pub(crate) fn explains(
     cluster: &Cluster,
     control: &ControlPlane,
-    warning: &Warning,
+    warning: &OperatorWarning,
     now: Now,
 ) -> bool {
     let Some(reservation) = cluster.maintenance.in_force() else {
         return false;
     };
     match warning {
-        Warning::FullZone { .. } | Warning::ZoneAtRisk { .. } => true,
-        Warning::NoStandby => reservation.replicas == 2,
-        Warning::StoreDegraded { member, .. } => {
+        OperatorWarning::FullZone { .. } | OperatorWarning::ZoneAtRisk { .. } => true,
+        OperatorWarning::NoStandby => reservation.replicas == 2,
+        OperatorWarning::StoreDegraded { member, .. } => {
             let mut down = store_members(&cluster.kernel, control, &reservation.zone);
             down.retain(|etcd_member| etcd_member.is_down());
 
@@ -71,7 +71,7 @@ pub(crate) fn explains(
                 etcd_member.name == *member && (down.len() == 1 || is_placed(&etcd_member.peer_url))
             })
         }
-        Warning::SparesMissing { wanted, .. } => {
+        OperatorWarning::SparesMissing { wanted, .. } => {
             let all = candidates::candidates(
                 &cluster.kernel,
                 &cluster.kernel.liveness_verdicts(now),

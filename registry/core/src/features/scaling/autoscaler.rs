@@ -3,7 +3,7 @@
 //!
 //! The load is a sum over nodes, never an average over observers. A new observer takes its share of
 //! the reads and leaves the sum unchanged, so scaling does not undo its own cause.
-//! [`Scaling::review`] compares the load with the observers' capacity:
+//! [`ObserverScaling::review`] compares the load with the observers' capacity:
 //!
 //! | Load | New number of observers |
 //! |---|---|
@@ -27,74 +27,76 @@ pub const SCALE_UP_DELAY: Duration = Duration::from_secs(5);
 
 /// The desired number of observers, and what it follows from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Scaling {
+pub struct ObserverScaling {
     /// Number that an operator requested.
-    pub requested: usize,
+    pub requested_observers: usize,
     /// The number of observers that the load needs.
-    needed_by_load: usize,
+    observers_needed_by_load: usize,
     /// Since when the load has exceeded the observers' capacity.
-    high_since: Option<Now>,
+    overloaded_since: Option<Now>,
     /// Since when fewer observers would suffice, and the most that were needed in that time.
-    low_since_with_peak: Option<(Now, usize)>,
+    underloaded_since_with_peak: Option<(Now, usize)>,
 }
 
-impl Scaling {
+impl ObserverScaling {
     /// Returns the state of a process that starts while `present` observers run: these are needed
     /// until the load says otherwise.
     pub(crate) fn restored(requested: usize, present: usize, rules: &ObserverRules) -> Self {
         Self {
-            requested,
-            needed_by_load: rules.target.map_or(0, |_| present.min(rules.max)),
+            requested_observers: requested,
+            observers_needed_by_load: rules
+                .load_target
+                .map_or(0, |_| present.min(rules.max_observers)),
             ..Self::default()
         }
     }
 
     /// Returns the desired number.
     pub fn wanted(&self, rules: &ObserverRules) -> usize {
-        let wanted = self.requested.max(self.needed_by_load);
-        wanted.clamp(rules.min, rules.max)
+        let wanted = self.requested_observers.max(self.observers_needed_by_load);
+        wanted.clamp(rules.min_observers, rules.max_observers)
     }
 
     /// Restarts the periods for which the load must stay high or low.
     pub(crate) fn interrupt(&mut self) {
-        self.high_since = None;
-        self.low_since_with_peak = None;
+        self.overloaded_since = None;
+        self.underloaded_since_with_peak = None;
     }
 
     /// Adapts the number to the load.
     pub fn review(&mut self, rules: &ObserverRules, load: u64, now: Now) {
-        let Some(target) = rules.target else {
+        let Some(target) = rules.load_target else {
             return;
         };
-        let needed = |load: u64| target.needed(load).min(rules.max);
+        let needed = |load: u64| target.needed(load).min(rules.max_observers);
 
         // Hysteresis: the load must pass a threshold by more than it normally fluctuates.
-        let is_high = needed(load.saturating_mul(10) / 11) > self.needed_by_load;
+        let is_high = needed(load.saturating_mul(10) / 11) > self.observers_needed_by_load;
         let needed_with_headroom = needed(load.saturating_mul(5) / 4);
 
         if is_high {
-            self.low_since_with_peak = None;
-            let since = *self.high_since.get_or_insert(now);
+            self.underloaded_since_with_peak = None;
+            let since = *self.overloaded_since.get_or_insert(now);
             if now.saturating_sub(since) >= SCALE_UP_DELAY {
-                self.needed_by_load = needed(load);
-                self.high_since = None;
+                self.observers_needed_by_load = needed(load);
+                self.overloaded_since = None;
             }
             return;
         }
 
-        self.high_since = None;
-        if needed_with_headroom >= self.needed_by_load {
-            self.low_since_with_peak = None;
+        self.overloaded_since = None;
+        if needed_with_headroom >= self.observers_needed_by_load {
+            self.underloaded_since_with_peak = None;
             return;
         }
 
         // Scale down after the cool-down, but only to the peak demand during it.
-        let (since, peak) = self.low_since_with_peak.unwrap_or((now, 0));
+        let (since, peak) = self.underloaded_since_with_peak.unwrap_or((now, 0));
         let peak = peak.max(needed_with_headroom);
-        self.low_since_with_peak = Some((since, peak));
-        if now.saturating_sub(since) >= rules.cool_down {
-            self.needed_by_load = peak;
-            self.low_since_with_peak = None;
+        self.underloaded_since_with_peak = Some((since, peak));
+        if now.saturating_sub(since) >= rules.scale_down_delay {
+            self.observers_needed_by_load = peak;
+            self.underloaded_since_with_peak = None;
         }
     }
 }

@@ -34,17 +34,17 @@ pub(crate) fn observers(cluster: &Cluster, verdicts: &LivenessVerdicts) -> Obser
         let verdict = node.and_then(|node| verdicts.get(&node.record.label));
         Observer {
             label: label.clone(),
-            number: managed.record.node_number,
+            node_number: managed.record.node_number,
             is_ready: verdict.is_some_and(|verdict| verdict.state == NodeState::Healthy),
-            serves_history: node.is_some_and(|node| {
+            is_serving_scarce_blocks: node.is_some_and(|node| {
                 serving::serves_history(&cluster.kernel, &node.record.label, verdicts)
             }),
             reads_per_second: node.map_or(0, reads_per_second_of),
         }
     };
     ObserverFleet {
-        wanted: cluster.scaling.wanted(&cluster.kernel.rules.observers),
-        present: present.map(observer).collect(),
+        desired_count: cluster.scaling.wanted(&cluster.kernel.rules.observers),
+        observers: present.map(observer).collect(),
     }
 }
 
@@ -84,12 +84,12 @@ pub(crate) fn observers_shown(
     let fleet = observers(cluster, verdicts);
     let reads = reporters(&cluster.kernel, now).map(|node| u64::from(reads_per_second_of(node)));
     ObserverStatus {
-        min: cluster.kernel.rules.observers.min,
-        max: cluster.kernel.rules.observers.max,
-        requested_by_operator: cluster.scaling.requested,
-        desired_count: fleet.wanted,
+        min: cluster.kernel.rules.observers.min_observers,
+        max: cluster.kernel.rules.observers.max_observers,
+        requested_by_operator: cluster.scaling.requested_observers,
+        desired_count: fleet.desired_count,
         healthy_count: fleet
-            .present
+            .observers
             .iter()
             .filter(|observer| observer.is_ready)
             .count(),

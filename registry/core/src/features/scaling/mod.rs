@@ -22,7 +22,7 @@ pub(crate) fn review_observers(cluster: &mut Cluster, now: Now) -> Option<Observ
     let rules = cluster.kernel.rules.observers;
     let can_start =
         cluster.kernel.membership.chain().is_some() && cluster.kernel.fleet.runs_nodes();
-    let target = rules.target.filter(|_| can_start)?;
+    let target = rules.load_target.filter(|_| can_start)?;
     let Some(load) = load::load(&cluster.kernel, target, now) else {
         // No node reports, so the load cannot be said to have stayed high or low.
         cluster.scaling.interrupt();
@@ -50,26 +50,26 @@ pub(crate) fn request_observers(
         return Err(CallRefusal::StillForming.into());
     }
     let rules = cluster.kernel.rules.observers;
-    if !(rules.min..=rules.max).contains(&requested) {
+    if !(rules.min_observers..=rules.max_observers).contains(&requested) {
         let refusal = CallRefusal::ObserverLimits {
             target: requested,
-            min: rules.min,
-            max: rules.max,
+            min: rules.min_observers,
+            max: rules.max_observers,
         };
         return Err(refusal.into());
     }
 
     out.persist(StoreWrite::Observers(requested));
-    cluster.scaling.requested = requested;
+    cluster.scaling.requested_observers = requested;
 
     let fleet = load::observers(
         cluster,
         &cluster.kernel.liveness_verdicts(out.input_time.now),
     );
     Ok(ObserverEvent::ObserversRequested {
-        have: fleet.present.len(),
+        have: fleet.observers.len(),
         requested,
-        wanted: fleet.wanted,
+        wanted: fleet.desired_count,
     })
 }
 

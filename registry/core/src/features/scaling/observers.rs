@@ -23,11 +23,11 @@ pub(crate) struct Observer {
     /// Label of its instance.
     pub(crate) label: NodeId,
     /// Number of the node.
-    pub(crate) number: u64,
+    pub(crate) node_number: u64,
     /// Whether it follows the chain and answers.
     pub(crate) is_ready: bool,
     /// Whether others are fetching older blocks that few nodes besides this observer hold.
-    pub(crate) serves_history: bool,
+    pub(crate) is_serving_scarce_blocks: bool,
     /// The rate of reads that the observer answers.
     pub(crate) reads_per_second: u32,
 }
@@ -36,9 +36,9 @@ pub(crate) struct Observer {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ObserverFleet {
     /// Desired number.
-    pub(crate) wanted: usize,
+    pub(crate) desired_count: usize,
     /// The observers that are running or being restarted.
-    pub(crate) present: Vec<Observer>,
+    pub(crate) observers: Vec<Observer>,
 }
 
 /// Adds the observers that are missing, or removes those that nobody needs.
@@ -58,9 +58,9 @@ pub(crate) fn scale(view: PlanContext<'_>, fleet: &ObserverFleet, plan: &mut Pla
         })
     };
 
-    let mut present: Vec<&Observer> = fleet.present.iter().filter(is_of_use).collect();
+    let mut present: Vec<&Observer> = fleet.observers.iter().filter(is_of_use).collect();
     let have = present.len();
-    let wanted = fleet.wanted;
+    let wanted = fleet.desired_count;
     if have < wanted {
         if !view.check_permit(AutomaticOperation::AddObserver, plan) {
             return;
@@ -81,12 +81,12 @@ pub(crate) fn scale(view: PlanContext<'_>, fleet: &ObserverFleet, plan: &mut Pla
 
     // Remove observers that are not ready first, then the least busy ones, and among equals the
     // newest.
-    present.retain(|observer| !observer.serves_history);
+    present.retain(|observer| !observer.is_serving_scarce_blocks);
     present.sort_by_key(|observer| {
         (
             observer.is_ready,
             observer.reads_per_second,
-            Reverse(observer.number),
+            Reverse(observer.node_number),
         )
     });
     for observer in present.into_iter().take(have - wanted) {

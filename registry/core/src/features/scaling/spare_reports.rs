@@ -23,7 +23,7 @@ pub(crate) fn limits(
     now: Now,
 ) -> SpareLimits {
     SpareLimits {
-        disk_room: disk_room(
+        spares_that_fit_on_disk: disk_room(
             &cluster.kernel,
             seats,
             &candidates::candidates(&cluster.kernel, verdicts, now),
@@ -89,8 +89,8 @@ pub(crate) fn reports(state: &KernelState, candidates: &[Candidate], now: Now) -
             label: candidate.label.clone(),
             is_ready_or_upgrading: candidate.stage == CandidateStage::Ready
                 || state.is_in_planned_restart(&node.record, now),
-            has_voted: state.membership.has_named(&node.record.public_key),
-            is_excused: is_syncing_state || awaits_runtime,
+            was_validator: state.membership.has_named(&node.record.public_key),
+            is_stall_excused: is_syncing_state || awaits_runtime,
             height: beat.map(|(_, beat)| beat.height),
         })
     };

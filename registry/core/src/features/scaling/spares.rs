@@ -33,7 +33,7 @@ use crate::{
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct SpareLimits {
     /// How many more spares fit on the disk, where the nodes share one.
-    pub(crate) disk_room: Option<usize>,
+    pub(crate) spares_that_fit_on_disk: Option<usize>,
     pub(crate) is_upgrading: bool,
     /// Whether a maintenance has displaced validators, which stand by like spares.
     pub(crate) has_displaced_nodes: bool,
@@ -137,7 +137,7 @@ fn replenish(view: PlanContext<'_>, limits: SpareLimits, plan: &mut Plan) {
 
     let missing = wanted - have;
     let room = observed.room_for_nodes(false);
-    let disk_room = limits.disk_room.unwrap_or(missing);
+    let disk_room = limits.spares_that_fit_on_disk.unwrap_or(missing);
     if disk_room < missing {
         let missing = missing - disk_room;
         plan.wait_reasons.push(PlanWaitReason::SpareSpace {

@@ -19,9 +19,9 @@ pub(crate) struct SpareReport {
     /// Whether a lack of progress proves nothing now: the node is in state sync, which reports no
     /// progress for contract storage, or the runtime has yet to start it, and would start a
     /// successor no sooner.
-    pub(crate) is_excused: bool,
+    pub(crate) is_stall_excused: bool,
     /// Whether the node was a validator once.
-    pub(crate) has_voted: bool,
+    pub(crate) was_validator: bool,
     /// `None` without a heartbeat, and in a crash loop.
     pub(crate) height: Option<Height>,
 }
@@ -39,7 +39,7 @@ struct SpareProgress {
 /// The spares as of the last plan.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Spares {
-    kept: Vec<NodeId>,
+    current_spares: Vec<NodeId>,
     /// Candidates that have worked before; `None` before the first review.
     progress_by_node: Option<BTreeMap<NodeId, SpareProgress>>,
 }
@@ -47,11 +47,11 @@ pub(crate) struct Spares {
 impl Spares {
     /// Returns the spares.
     pub(crate) fn kept(&self) -> &[NodeId] {
-        &self.kept
+        &self.current_spares
     }
 
     pub(crate) fn keep(&mut self, labels: Vec<NodeId>) {
-        self.kept = labels;
+        self.current_spares = labels;
     }
 
     /// Returns the candidates that have made no progress for the timeout.
@@ -71,12 +71,13 @@ impl Spares {
 
             // At the first review, assume that every node has worked: what an earlier registry
             // process saw is unknown.
-            let has_worked = report.is_ready_or_upgrading || report.has_voted || before.is_none();
+            let has_worked =
+                report.is_ready_or_upgrading || report.was_validator || before.is_none();
             let last = known.copied().or(has_worked.then(SpareProgress::default))?;
 
             let height = report.height.or(last.height);
             let is_stuck =
-                !report.is_ready_or_upgrading && !report.is_excused && height == last.height;
+                !report.is_ready_or_upgrading && !report.is_stall_excused && height == last.height;
             let stuck_since = is_stuck.then(|| last.stuck_since.unwrap_or(now));
             let progress = SpareProgress {
                 height,

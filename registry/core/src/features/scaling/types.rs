@@ -51,13 +51,13 @@ impl fmt::Display for LoadTarget {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ObserverRules {
     /// Fewest observers.
-    pub min: usize,
+    pub min_observers: usize,
     /// Most observers.
-    pub max: usize,
+    pub max_observers: usize,
     /// The target load per observer. With `None`, observers are not scaled by load.
-    pub target: Option<LoadTarget>,
+    pub load_target: Option<LoadTarget>,
     /// Time for which the load must be low before observers are removed.
-    pub cool_down: Duration,
+    pub scale_down_delay: Duration,
 }
 
 /// A decision about the number of observers.

@@ -25,7 +25,7 @@ pub mod types;
 
 use axolotl_common::{NodeId, registry_api::UpgradePhase};
 
-use self::{setting::Declared, types::SeenReleases, types::Upgrade};
+use self::{setting::DeclaredRelease, types::SeenReleases, types::Upgrade};
 use crate::{
     Now,
     types::{effect::EffectCollector, instance::StoredManagedNode, stored::StoreWrite},
@@ -34,25 +34,25 @@ use crate::{
 /// The last upgrade, and the clock of the node whose turn it is.
 #[derive(Clone, Debug)]
 pub struct Upgrades {
-    upgrade: Option<Upgrade>,
-    turn_clock: Option<Clock>,
+    last_upgrade: Option<Upgrade>,
+    turn_clock: Option<TurnClock>,
     began_in_halt: bool,
-    pub(crate) declared: Declared,
+    pub(crate) declared_release: DeclaredRelease,
 }
 
 impl Upgrades {
     pub(crate) fn restored(upgrade: Option<Upgrade>, seen: Option<SeenReleases>) -> Self {
         Self {
-            upgrade,
+            last_upgrade: upgrade,
             turn_clock: None,
             began_in_halt: false,
-            declared: Declared::restored(seen),
+            declared_release: DeclaredRelease::restored(seen),
         }
     }
 
     /// Returns the last upgrade, under way or over.
     pub fn last(&self) -> Option<&Upgrade> {
-        self.upgrade.as_ref()
+        self.last_upgrade.as_ref()
     }
 
     /// Returns the release of a node that is added now, or `None` for the release in the settings.
@@ -62,7 +62,7 @@ impl Upgrades {
 
     /// Returns what to ask the runtime for, so that it starts a node of this release.
     pub(crate) fn for_runtime(&self, release: Option<&str>) -> Option<String> {
-        self.declared.for_runtime(release)
+        self.declared_release.for_runtime(release)
     }
 
     /// Returns whether the operator asked this process for the upgrade while the chain was halted.
@@ -74,14 +74,14 @@ impl Upgrades {
         self.began_in_halt = is_halted;
     }
 
-    pub(crate) fn clock(&self) -> Option<&Clock> {
+    pub(crate) fn clock(&self) -> Option<&TurnClock> {
         self.turn_clock.as_ref()
     }
 
     /// Returns the release with which a managed node is started now, or `None` for the release in
     /// the settings.
     pub(crate) fn release_for(&self, record: &StoredManagedNode) -> Option<String> {
-        let Some(upgrade) = &self.upgrade else {
+        let Some(upgrade) = &self.last_upgrade else {
             return record.last_started_release.clone();
         };
 
@@ -105,12 +105,15 @@ impl Upgrades {
     /// Returns the instance whose turn it is, and until when it may be away.
     pub(crate) fn excused(&self) -> Option<(NodeId, Now)> {
         let (clock, upgrade) = self.turn_clock.as_ref().zip(self.last())?;
-        Some((clock.node.clone(), clock.began + upgrade.turn_timeout()))
+        Some((
+            clock.node.clone(),
+            clock.started_at + upgrade.turn_timeout(),
+        ))
     }
 
     pub(crate) fn put(&mut self, upgrade: Upgrade, out: &mut EffectCollector) {
         out.persist(StoreWrite::Upgrade(Box::new(upgrade.clone())));
-        self.upgrade = Some(upgrade);
+        self.last_upgrade = Some(upgrade);
     }
 
     /// Gives the node whose turn it is its full timeout again.
@@ -122,7 +125,7 @@ impl Upgrades {
     /// be killed gets no extension.
     pub(crate) fn note_stop(&mut self, now: Now) {
         if let Some(clock) = self.turn_clock.as_mut().filter(|clock| !clock.is_stop_sent) {
-            clock.began = now;
+            clock.started_at = now;
             clock.is_stop_sent = true;
         }
     }
@@ -136,26 +139,27 @@ impl Upgrades {
             .turn_clock
             .take()
             .filter(|clock| Some(&clock.node) == node.as_ref());
-        self.turn_clock = node.map(|node| Clock {
+        self.turn_clock = node.map(|node| TurnClock {
             node,
-            began: before.as_ref().map_or(now, |clock| clock.began),
+            started_at: before.as_ref().map_or(now, |clock| clock.started_at),
             is_stop_sent: before.as_ref().is_some_and(|clock| clock.is_stop_sent),
-            works_since: works.then(|| before.and_then(|clock| clock.works_since).unwrap_or(now)),
+            working_since: works
+                .then(|| before.and_then(|clock| clock.working_since).unwrap_or(now)),
         });
     }
 }
 
 /// The timing of a turn. It is not stored, so it restarts with the registry process.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Clock {
+pub struct TurnClock {
     /// The managed node.
     pub node: NodeId,
     /// When the turn began, or when this process started.
-    pub began: Now,
+    pub started_at: Now,
     /// Whether the runtime was asked to stop the node.
     pub is_stop_sent: bool,
     /// Since when the node says that it votes, or has caught up where it has no seat.
-    pub works_since: Option<Now>,
+    pub working_since: Option<Now>,
 }
 
 #[cfg(test)]

@@ -21,8 +21,8 @@ use axolotl_common::{
 };
 
 use super::{
-    Clock,
-    turns::{Rollout, Turn, TurnStage},
+    TurnClock,
+    turns::{NodeUpgradeTurn, Rollout, UpgradeTurnStage},
     types::{Setback, Upgrade},
 };
 use crate::{
@@ -94,21 +94,21 @@ pub(crate) fn rollout(cluster: &Cluster, now: Now) -> Option<Rollout> {
     let is_open = upgrade.phase.is_active() || upgrade.turn.is_some();
     is_open.then(|| Rollout {
         phase: upgrade.phase,
-        allow_stop: upgrade.allow_stop,
-        turn: cluster.upgrades.clock().map(|clock| Turn {
+        may_stop_chain: upgrade.allow_stop,
+        current_turn: cluster.upgrades.clock().map(|clock| NodeUpgradeTurn {
             node: clock.node.clone(),
-            began: clock.began,
-            until: clock.began + upgrade.turn_timeout(),
-            has_quorum: has_quorum_with(&cluster.kernel, &clock.node, now),
+            started_at: clock.started_at,
+            vote_deadline: clock.started_at + upgrade.turn_timeout(),
+            has_quorum_with_node: has_quorum_with(&cluster.kernel, &clock.node, now),
             has_failed: upgrade.fault.as_ref().is_some_and(|(node, why)| {
                 *node == clock.node && !matches!(why, Setback::AnotherFailed { .. })
             }),
             stage: stage_of(&cluster.kernel, upgrade, clock, now),
         }),
-        others: runs_other_release(&cluster.kernel, upgrade),
-        to_revive: to_revive(cluster, upgrade, now),
-        awaits_blocks: awaits_blocks(cluster, upgrade),
-        relapse: relapse(&cluster.kernel, upgrade, now),
+        outdated_nodes: runs_other_release(&cluster.kernel, upgrade),
+        nodes_to_revive: to_revive(cluster, upgrade, now),
+        is_revival_unproven: awaits_blocks(cluster, upgrade),
+        failed_revived_node: relapse(&cluster.kernel, upgrade, now),
     })
 }
 
@@ -292,17 +292,22 @@ pub(crate) fn is_previous_failing(state: &KernelState, upgrade: &Upgrade, now: N
 }
 
 /// Returns the stage of the current turn, by the table at the top of this file.
-fn stage_of(state: &KernelState, upgrade: &Upgrade, clock: &Clock, now: Now) -> TurnStage {
+fn stage_of(
+    state: &KernelState,
+    upgrade: &Upgrade,
+    clock: &TurnClock,
+    now: Now,
+) -> UpgradeTurnStage {
     let managed = state.fleet.managed().get(&clock.node);
     let Some(managed) = managed.filter(|managed| is_kept_running(state, managed)) else {
-        return TurnStage::Gone;
+        return UpgradeTurnStage::Gone;
     };
     if managed.record.last_started_release.as_deref() != upgrade.target() {
         return if managed.is_running() {
-            TurnStage::Due
+            UpgradeTurnStage::Due
         } else {
             // The node's next start uses the target release.
-            TurnStage::Away
+            UpgradeTurnStage::Away
         };
     }
 
@@ -311,42 +316,42 @@ fn stage_of(state: &KernelState, upgrade: &Upgrade, clock: &Clock, now: Now) -> 
     let ended = managed.last_end().filter(|_| is_new_release);
     if let Some(InstanceEndCause::Crash(how)) = ended.map(|ended| &ended.cause) {
         let how = how.clone();
-        return TurnStage::Failed(Setback::ReleaseCrashed { how });
+        return UpgradeTurnStage::Failed(Setback::ReleaseCrashed { how });
     }
 
     let node = state.nodes.node_run_by(&clock.node);
     let reporting_node = node.filter(|node| node.volatile.last_heartbeat.is_some());
     if reporting_node.is_some_and(|node| !state.is_compatible_with_validators(&node.record)) {
-        return TurnStage::Failed(Setback::ReleaseIncompatible);
+        return UpgradeTurnStage::Failed(Setback::ReleaseIncompatible);
     }
     if is_new_release && reporting_node.is_some_and(Node::is_hung) {
-        let seconds = now.saturating_sub(clock.began).as_secs();
-        return TurnStage::Failed(Setback::ReleaseNotVoting { seconds });
+        let seconds = now.saturating_sub(clock.started_at).as_secs();
+        return UpgradeTurnStage::Failed(Setback::ReleaseNotVoting { seconds });
     }
 
-    if let Some((node, since)) = reporting_node.zip(clock.works_since) {
+    if let Some((node, since)) = reporting_node.zip(clock.working_since) {
         let proven_from = since + MIN_VOTING_TIME;
         if is_proven(state, node, proven_from, now) {
-            return TurnStage::Passed;
+            return UpgradeTurnStage::Passed;
         }
 
         // A node that began to vote just in time may finish its proof: a rollback waits for
         // nothing, and could cost the quorum.
-        let deadline = clock.began + upgrade.turn_timeout();
+        let deadline = clock.started_at + upgrade.turn_timeout();
         let is_finishing_proof = since < deadline && now < proven_from + MIN_VOTING_TIME;
         if now < deadline || is_finishing_proof {
-            return TurnStage::Votes { proven_from };
+            return UpgradeTurnStage::Votes { proven_from };
         }
     }
 
-    let elapsed = now.saturating_sub(clock.began);
+    let elapsed = now.saturating_sub(clock.started_at);
     let seconds = elapsed.as_secs();
     if elapsed < upgrade.turn_timeout() {
-        TurnStage::Away
+        UpgradeTurnStage::Away
     } else if reporting_node.is_some() {
-        TurnStage::Failed(Setback::ReleaseNotVoting { seconds })
+        UpgradeTurnStage::Failed(Setback::ReleaseNotVoting { seconds })
     } else {
-        TurnStage::Failed(Setback::ReleaseHangs { seconds })
+        UpgradeTurnStage::Failed(Setback::ReleaseHangs { seconds })
     }
 }
 
@@ -397,20 +402,23 @@ fn last_vote(state: &KernelState, key: &PublicKey) -> Option<Now> {
 }
 
 /// Returns the newest fork of the chain, if the previous release cannot follow it.
-pub(crate) fn fork_between(state: &KernelState, upgrade: &Upgrade) -> Option<Fork> {
+pub(crate) fn fork_blocking_rollback(state: &KernelState, upgrade: &Upgrade) -> Option<Fork> {
     let fork = state.membership.chain()?.newest_fork();
     (fork > upgrade.fork).then_some(fork)
 }
 
 /// Returns whether the chain has a parameter record that the previous release cannot follow.
-pub(crate) fn params_between(state: &KernelState, upgrade: &Upgrade) -> bool {
+pub(crate) fn do_params_block_rollback(state: &KernelState, upgrade: &Upgrade) -> bool {
     let chain = state.membership.chain();
     chain.is_some_and(|chain| state.params_version(chain) > upgrade.params)
 }
 
 /// Returns a node whose data the previous release cannot read any more, with the format of the
 /// data.
-pub(crate) fn converted(state: &KernelState, upgrade: &Upgrade) -> Option<(NodeId, u32)> {
+pub(crate) fn node_with_newer_data_format(
+    state: &KernelState,
+    upgrade: &Upgrade,
+) -> Option<(NodeId, u32)> {
     state.fleet.managed().values().find_map(|managed| {
         let record = &managed.record;
         let is_upgraded = record.last_started_release.as_ref() == Some(&upgrade.release);

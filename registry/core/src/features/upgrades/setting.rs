@@ -26,19 +26,19 @@ pub struct ReleaseSetting {
     pub release: String,
     /// Whether the deployment still declares this release. While the registry itself is rolled out,
     /// a replica of the previous revision still has the previous value.
-    pub is_current: bool,
+    pub is_still_declared: bool,
 }
 
 /// The declared release, and the values that it has had. See the [module](self).
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Declared {
+pub(crate) struct DeclaredRelease {
     seen_releases: Option<SeenReleases>,
     setting: Option<ReleaseSetting>,
     /// Why the upgrade to a newly declared release has not started.
     upgrade_obstacle: Option<Notice>,
 }
 
-impl Declared {
+impl DeclaredRelease {
     pub(super) fn restored(seen_releases: Option<SeenReleases>) -> Self {
         Self {
             seen_releases,
@@ -62,7 +62,7 @@ impl Declared {
     fn current_release(&self) -> Option<&str> {
         self.setting
             .as_ref()
-            .filter(|setting| setting.is_current)
+            .filter(|setting| setting.is_still_declared)
             .map(|setting| setting.release.as_str())
     }
 
@@ -92,7 +92,7 @@ impl Declared {
 /// This is called repeatedly, so a refused upgrade is tried again.
 pub(crate) fn follow(upgrader: &mut Upgrader<'_>, setting: ReleaseSetting) {
     let is_forming = upgrader.cluster.kernel.membership.chain().is_none();
-    let declared = &mut upgrader.cluster.upgrades.declared;
+    let declared = &mut upgrader.cluster.upgrades.declared_release;
     declared.setting = Some(setting);
     let Some(release) = declared.current_release().map(str::to_owned) else {
         return;
@@ -105,7 +105,7 @@ pub(crate) fn follow(upgrader: &mut Upgrader<'_>, setting: ReleaseSetting) {
             baseline: release.clone(),
             settled: release,
         };
-        declared.store(first_seen, upgrader.out);
+        declared.store(first_seen, upgrader.effects);
         return;
     };
     if seen.settled == release {
@@ -123,9 +123,9 @@ pub(crate) fn follow(upgrader: &mut Upgrader<'_>, setting: ReleaseSetting) {
 
     // Settle the release only after its upgrade is stored. If the registry crashes between the two
     // writes, the next process finds that upgrade open, and does not start a second one.
-    let declared = &mut upgrader.cluster.upgrades.declared;
+    let declared = &mut upgrader.cluster.upgrades.declared_release;
     match outcome {
-        Ok(()) => declared.settle(upgrader.out),
+        Ok(()) => declared.settle(upgrader.effects),
         Err(CallError::Refused(refusal)) => {
             declared.upgrade_obstacle = Some(Notice::from(&refusal));
         }
@@ -181,7 +181,7 @@ fn has_open_upgrade(cluster: &Cluster) -> bool {
 /// Returns the releases other than `release` that managed nodes run, or would be restarted with.
 fn other_releases(cluster: &Cluster, release: &str) -> Vec<String> {
     let upgrades = &cluster.upgrades;
-    let seen_releases = upgrades.declared.seen_releases.as_ref();
+    let seen_releases = upgrades.declared_release.seen_releases.as_ref();
     let baseline = seen_releases.map(|seen| &seen.baseline);
 
     let mut releases: Vec<String> = cluster
@@ -200,7 +200,7 @@ fn other_releases(cluster: &Cluster, release: &str) -> Vec<String> {
 
 /// A difference between the declared release and what the nodes run, which no upgrade is resolving.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Drift {
+pub struct ReleaseDrift {
     /// The declared release.
     pub release: String,
     /// The other releases that nodes run.
@@ -211,10 +211,10 @@ pub struct Drift {
     pub obstacle: Option<Notice>,
 }
 
-impl Drift {
+impl ReleaseDrift {
     /// Returns the drift of this cluster, if there is any.
     pub(crate) fn of(cluster: &Cluster) -> Option<Self> {
-        let declared = &cluster.upgrades.declared;
+        let declared = &cluster.upgrades.declared_release;
         let release = declared.current_release()?;
         let running = other_releases(cluster, release);
 
@@ -228,7 +228,7 @@ impl Drift {
     }
 }
 
-impl fmt::Display for Drift {
+impl fmt::Display for ReleaseDrift {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let release = &self.release;
         let running = self.running.join(", ");

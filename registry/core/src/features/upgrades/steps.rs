@@ -14,7 +14,8 @@ use axolotl_common::{
 use super::{
     rollout,
     types::{
-        MAX_RELEASE_LEN, NODE_TIMEOUT_S, Setback, Upgrade, UpgradeChange, UpgradeEvent, UpgradeStep,
+        MAX_RELEASE_LEN, NODE_TIMEOUT_S, Setback, Upgrade, UpgradeDecision, UpgradeEvent,
+        UpgradeStep,
     },
 };
 use crate::{
@@ -33,21 +34,21 @@ use crate::{
 /// Performs steps of an upgrade.
 pub(crate) struct Upgrader<'a> {
     pub(crate) cluster: &'a mut Cluster,
-    pub(crate) out: &'a mut EffectCollector,
+    pub(crate) effects: &'a mut EffectCollector,
 }
 
 impl Upgrader<'_> {
     /// Stores the upgrade, and asks for a new plan.
     pub(crate) fn put(&mut self, upgrade: Upgrade) {
-        self.cluster.upgrades.put(upgrade, self.out);
-        let now = self.out.input_time.now;
+        self.cluster.upgrades.put(upgrade, self.effects);
+        let now = self.effects.input_time.now;
         follow_turn(self.cluster, now);
-        self.out.push(Effect::Replan);
+        self.effects.push(Effect::Replan);
     }
 
     /// Emits an event of the upgrade.
     pub(crate) fn event(&mut self, event: UpgradeEvent) {
-        self.out.event(&ClusterEvent::Upgrade(event));
+        self.effects.event(&ClusterEvent::Upgrade(event));
     }
 
     /// Performs a step. Returns the command for the runtime, if there is one.
@@ -103,12 +104,14 @@ impl Upgrader<'_> {
             self.event(UpgradeEvent::UpgradeRestarts { node: node.clone() });
         }
 
-        let now = self.out.input_time.now;
+        let now = self.effects.input_time.now;
         follow_turn(self.cluster, now);
         self.cluster.upgrades.note_stop(now);
 
         let fleet = &mut self.cluster.kernel.fleet;
-        fleet.order_stop(&node, self.out).map(RuntimeCommand::Stop)
+        fleet
+            .order_stop(&node, self.effects)
+            .map(RuntimeCommand::Stop)
     }
 
     /// Gives a failed node of a halted chain the target release without waiting for its turn.
@@ -128,7 +131,9 @@ impl Upgrader<'_> {
 
         let fleet = &mut self.cluster.kernel.fleet;
         fleet.forget_crashes(&node);
-        fleet.order_stop(&node, self.out).map(RuntimeCommand::Stop)
+        fleet
+            .order_stop(&node, self.effects)
+            .map(RuntimeCommand::Stop)
     }
 
     /// Handles the failure of a node. The node is rolled back first, then those that were upgraded
@@ -136,7 +141,7 @@ impl Upgrader<'_> {
     fn fail(&mut self, upgrade: Upgrade, node: NodeId, why: Setback) {
         let is_rolling_back = upgrade.phase == UpgradePhase::RollingBack;
         let rollback_obstacle = self.rollback_obstacle(&upgrade, &node);
-        let now = self.out.input_time.now;
+        let now = self.effects.input_time.now;
 
         let must_halt = is_rolling_back
             || rollback_obstacle.is_some()
@@ -178,15 +183,16 @@ impl Upgrader<'_> {
     ) -> Option<(NodeId, Setback)> {
         let kernel = &self.cluster.kernel;
 
-        if let Some((converted_node, found)) = rollout::converted(kernel, upgrade) {
+        if let Some((converted_node, found)) = rollout::node_with_newer_data_format(kernel, upgrade)
+        {
             let known = upgrade.data_format;
             return Some((converted_node, Setback::DataConverted { found, known }));
         }
-        if let Some(fork) = rollout::fork_between(kernel, upgrade) {
+        if let Some(fork) = rollout::fork_blocking_rollback(kernel, upgrade) {
             let known = upgrade.fork;
             return Some((failed_node.clone(), Setback::ForkActivated { fork, known }));
         }
-        rollout::params_between(kernel, upgrade)
+        rollout::do_params_block_rollback(kernel, upgrade)
             .then(|| (failed_node.clone(), Setback::ParamsChanged))
     }
 
@@ -342,14 +348,14 @@ impl Upgrader<'_> {
     }
 
     /// Pauses, resumes or aborts the upgrade.
-    pub(crate) fn change(&mut self, change: UpgradeChange) -> Result<UpgradeEvent, CallError> {
+    pub(crate) fn change(&mut self, change: UpgradeDecision) -> Result<UpgradeEvent, CallError> {
         let allows_change = |upgrade: &Upgrade| {
             matches!(
                 (change, upgrade.phase),
-                (UpgradeChange::Pause, UpgradePhase::Upgrading)
-                    | (UpgradeChange::Resume, UpgradePhase::Paused)
+                (UpgradeDecision::Pause, UpgradePhase::Upgrading)
+                    | (UpgradeDecision::Resume, UpgradePhase::Paused)
                     | (
-                        UpgradeChange::Abort,
+                        UpgradeDecision::Abort,
                         UpgradePhase::Upgrading | UpgradePhase::Paused | UpgradePhase::Halted
                     )
             )
@@ -359,10 +365,12 @@ impl Upgrader<'_> {
         };
 
         let (phase, event) = match change {
-            UpgradeChange::Pause => (UpgradePhase::Paused, UpgradeEvent::UpgradePaused),
-            UpgradeChange::Resume => (UpgradePhase::Upgrading, UpgradeEvent::UpgradeResumed),
-            UpgradeChange::Abort => {
-                if let Some((node, found)) = rollout::converted(&self.cluster.kernel, &upgrade) {
+            UpgradeDecision::Pause => (UpgradePhase::Paused, UpgradeEvent::UpgradePaused),
+            UpgradeDecision::Resume => (UpgradePhase::Upgrading, UpgradeEvent::UpgradeResumed),
+            UpgradeDecision::Abort => {
+                if let Some((node, found)) =
+                    rollout::node_with_newer_data_format(&self.cluster.kernel, &upgrade)
+                {
                     return Err(CallRefusal::NoWayBack {
                         node,
                         current_data_format: found,
@@ -370,14 +378,15 @@ impl Upgrader<'_> {
                     }
                     .into());
                 }
-                if let Some(fork) = rollout::fork_between(&self.cluster.kernel, &upgrade) {
+                if let Some(fork) = rollout::fork_blocking_rollback(&self.cluster.kernel, &upgrade)
+                {
                     return Err(CallRefusal::ForkPreventsRollback {
                         fork,
                         previous_release_newest_fork: upgrade.fork,
                     }
                     .into());
                 }
-                if rollout::params_between(&self.cluster.kernel, &upgrade) {
+                if rollout::do_params_block_rollback(&self.cluster.kernel, &upgrade) {
                     return Err(CallRefusal::ParamsPreventRollback.into());
                 }
 

@@ -11,7 +11,7 @@ use axolotl_common::{
 use proptest::prelude::*;
 
 use self::network::{NEXT_FORK, Network};
-use super::{types::UpgradeChange, *};
+use super::{types::UpgradeDecision, *};
 use crate::types::{call::CallError, refusal::CallRefusal};
 
 /// Steps in which an upgrade of four nodes, or its return, must end.
@@ -84,16 +84,16 @@ fn a_fork_prevents_rollback_to_a_release_that_lacks_it() {
     network.upgrade("good", false).unwrap();
     network.run(LONG, Network::knows_next_fork);
     // The last node must still vote for a while.
-    network.change(UpgradeChange::Pause).unwrap();
+    network.change(UpgradeDecision::Pause).unwrap();
     assert_eq!(code(network.activate(1)), "fork_too_soon");
     assert_eq!(code(network.activate(100_000)), "epoch_signed");
-    assert_eq!(code(network.change(UpgradeChange::Abort)), "fork_between");
+    assert_eq!(code(network.change(UpgradeDecision::Abort)), "fork_between");
     network.carry();
-    assert_eq!(code(network.change(UpgradeChange::Abort)), "fork_between");
+    assert_eq!(code(network.change(UpgradeDecision::Abort)), "fork_between");
     assert_eq!(code(network.activate(200_000)), "fork_refused");
     let next = network.status().forks.unwrap().next_activation.unwrap();
     assert_eq!((next.fork, next.height), (NEXT_FORK, Height(100_000)));
-    network.change(UpgradeChange::Resume).unwrap();
+    network.change(UpgradeDecision::Resume).unwrap();
     network.run(LONG, |network| {
         network.phase() == Some(UpgradePhase::Completed)
     });
@@ -113,14 +113,17 @@ fn a_parameter_change_needs_a_supporting_release_and_prevents_rollback() {
     assert_eq!(code(network.set_gas_limit(gas, None)), "params_unknown");
     network.upgrade("good", false).unwrap();
     network.run(LONG, Network::knows_next_fork);
-    network.change(UpgradeChange::Pause).unwrap();
+    network.change(UpgradeDecision::Pause).unwrap();
     // This release follows the first version of parameter records only.
     assert_eq!(code(network.fix_base_fee()), "params_unknown");
     assert_eq!(code(network.set_gas_limit(gas, Some(1))), "params_too_soon");
     assert_eq!(code(network.set_gas_limit(Some(1), None)), "params_refused");
     assert_eq!(code(network.set_gas_limit(None, None)), "params_refused");
     assert_eq!(code(network.set_gas_limit(gas, None)), signed);
-    assert_eq!(code(network.change(UpgradeChange::Abort)), "params_between");
+    assert_eq!(
+        code(network.change(UpgradeDecision::Abort)),
+        "params_between"
+    );
     // A record must not expire before the one that it replaces.
     let soon = Some(network.status().height.0 + 500);
     assert_eq!(code(network.set_gas_limit(gas, soon)), "params_too_soon");
@@ -152,11 +155,14 @@ fn a_parameter_change_needs_a_supporting_release_and_prevents_rollback() {
         (gas, None)
     );
     assert_eq!(params.warnings[0].code, "slow_blocks");
-    assert_eq!(code(network.change(UpgradeChange::Abort)), "params_between");
+    assert_eq!(
+        code(network.change(UpgradeDecision::Abort)),
+        "params_between"
+    );
 }
 
 #[test]
-fn a_pending_parameter_record_blocks_no_upgrade_and_a_late_withdrawal_becomes_a_cancellation() {
+fn a_pending_parameter_change_blocks_no_upgrade_and_a_late_withdrawal_becomes_a_cancellation() {
     use axolotl_common::ParamsChange;
     let mut network = Network::new(4);
     network.upgrade("good", false).unwrap();
@@ -237,13 +243,13 @@ fn a_restarted_registry_waits_for_heartbeats_before_it_upgrades_a_node() {
 }
 
 #[test]
-fn an_operator_pauses_resumes_and_aborts() {
+fn an_operator_can_pause_resume_and_abort_an_upgrade() {
     let mut network = Network::new(4);
-    assert_eq!(code(network.change(UpgradeChange::Pause)), "no_upgrade");
+    assert_eq!(code(network.change(UpgradeDecision::Pause)), "no_upgrade");
     network.upgrade("good", false).unwrap();
     network.run(LONG, |network| network.restarts.len() == 2);
     assert_eq!(code(network.upgrade("other", false)), "upgrade_under_way");
-    network.change(UpgradeChange::Pause).unwrap();
+    network.change(UpgradeDecision::Pause).unwrap();
     for _ in 0..100 {
         network.pass();
     }
@@ -253,19 +259,19 @@ fn an_operator_pauses_resumes_and_aborts() {
         (2, None),
         "the turn was ended"
     );
-    network.change(UpgradeChange::Resume).unwrap();
+    network.change(UpgradeDecision::Resume).unwrap();
     network.run(LONG, |network| network.restarts.len() == 3);
-    network.change(UpgradeChange::Abort).unwrap();
+    network.change(UpgradeDecision::Abort).unwrap();
     network.run(LONG, |network| {
         network.phase() == Some(UpgradePhase::RolledBack)
     });
     assert!(network.releases().iter().all(Option::is_none));
     assert_eq!(network.least_voting, 3);
-    assert_eq!(code(network.change(UpgradeChange::Abort)), "no_upgrade");
+    assert_eq!(code(network.change(UpgradeDecision::Abort)), "no_upgrade");
 }
 
 #[test]
-fn three_validators_are_upgraded_only_where_the_chain_may_stop() {
+fn a_chain_of_three_validators_is_upgraded_only_if_the_operator_allows_it_to_halt() {
     let mut network = Network::new(3);
     let refused = network.upgrade("good", false);
     let stops = |error: &CallError| {
@@ -303,11 +309,11 @@ fn a_node_whose_data_was_converted_is_not_rolled_back() {
     assert_eq!(network.restarts, [(4_u64, Some("converts".to_owned()))]);
     let shown = network.status().upgrade.unwrap();
     assert_eq!(shown.fault.unwrap().code, "data_converted");
-    assert_eq!(code(network.change(UpgradeChange::Abort)), "no_way_back");
+    assert_eq!(code(network.change(UpgradeDecision::Abort)), "no_way_back");
 }
 
 #[test]
-fn a_process_that_cannot_be_killed_in_its_turn_is_replaced() {
+fn a_node_whose_process_cannot_be_killed_for_its_upgrade_is_replaced() {
     let mut network = Network::new(4);
     network.undying = Some(4);
     network.upgrade("good", false).unwrap();
@@ -315,7 +321,7 @@ fn a_process_that_cannot_be_killed_in_its_turn_is_replaced() {
 }
 
 #[test]
-fn a_change_is_in_force_once_every_node_has_it() {
+fn a_parameter_change_is_shown_as_in_force_only_once_every_node_has_it() {
     let mut network = Network::new(4);
     network.upgrade("good", false).unwrap();
     network.run(LONG, |network| {
@@ -341,7 +347,7 @@ fn a_change_is_in_force_once_every_node_has_it() {
 }
 
 #[test]
-fn a_full_disk_stays_the_cause_after_the_heartbeats_end() {
+fn a_full_disk_is_still_named_as_the_cause_of_a_halt_after_the_nodes_go_silent() {
     let mut network = Network::new(4);
     network.free_bytes = Some(0);
     network.pass();

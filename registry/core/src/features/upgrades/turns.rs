@@ -16,7 +16,7 @@ use std::{cmp::Reverse, time::Duration};
 
 use axolotl_common::{NodeId, registry_api::UpgradePhase};
 
-use super::types::{Hold, Setback, UpgradeStep};
+use super::types::{Setback, UpgradeStep, UpgradeWaitReason};
 use crate::{
     Now,
     features::scaling::spares,
@@ -39,40 +39,40 @@ pub(crate) struct Rollout {
     /// The phase of the upgrade.
     pub(crate) phase: UpgradePhase,
     /// Whether the chain may stop while a validator is restarted.
-    pub(crate) allow_stop: bool,
+    pub(crate) may_stop_chain: bool,
     /// The turn in progress.
-    pub(crate) turn: Option<Turn>,
+    pub(crate) current_turn: Option<NodeUpgradeTurn>,
     /// The managed nodes that do not run the target release yet.
-    pub(crate) others: Vec<NodeId>,
-    /// The nodes among `others` that are to be *revived*: they get the target release without a
+    pub(crate) outdated_nodes: Vec<NodeId>,
+    /// The nodes among `outdated_nodes` that are to be *revived*: they get the target release without a
     /// turn, because they are down and the chain is halted.
-    pub(crate) to_revive: Vec<NodeId>,
+    pub(crate) nodes_to_revive: Vec<NodeId>,
     /// Whether nodes were revived, and no block has proven their release yet.
-    pub(crate) awaits_blocks: bool,
+    pub(crate) is_revival_unproven: bool,
     /// A revived node that has failed with the target release too.
-    pub(crate) relapse: Option<(NodeId, Setback)>,
+    pub(crate) failed_revived_node: Option<(NodeId, Setback)>,
 }
 
 /// The turn of a node: its restart, and the wait until it works with the target release.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Turn {
+pub(crate) struct NodeUpgradeTurn {
     /// Whether the other voting validators would form a quorum together with this node.
-    pub(crate) has_quorum: bool,
+    pub(crate) has_quorum_with_node: bool,
     /// Whether the node has failed with the new release, and is to be rolled back.
     pub(crate) has_failed: bool,
     /// The managed node.
     pub(crate) node: NodeId,
     /// When the turn began, or when this process started.
-    pub(crate) began: Now,
+    pub(crate) started_at: Now,
     /// The deadline by which the node must vote.
-    pub(crate) until: Now,
+    pub(crate) vote_deadline: Now,
     /// How far the node has come.
-    pub(crate) stage: TurnStage,
+    pub(crate) stage: UpgradeTurnStage,
 }
 
 /// State of the node whose turn it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum TurnStage {
+pub(crate) enum UpgradeTurnStage {
     /// The node is to be restarted.
     Due,
     /// The node is starting, and does not vote yet.
@@ -93,10 +93,10 @@ pub(crate) enum TurnStage {
 impl Rollout {
     /// Returns the restart in progress, with which the kernel's planner must not interfere.
     pub(crate) fn restart(&self) -> Option<PlannedInstanceRestart<'_>> {
-        let turn = self.turn.as_ref()?;
+        let turn = self.current_turn.as_ref()?;
         Some(PlannedInstanceRestart {
             instance: &turn.node,
-            has_failed_since_restart: matches!(turn.stage, TurnStage::Failed(_)),
+            has_failed_since_restart: matches!(turn.stage, UpgradeTurnStage::Failed(_)),
         })
     }
 }
@@ -108,9 +108,13 @@ pub(crate) fn revive(rollout: Option<&Rollout>, plan: &mut Plan) {
         return;
     };
 
-    let revivals = rollout.to_revive.iter().cloned().map(UpgradeStep::Revive);
+    let revivals = rollout
+        .nodes_to_revive
+        .iter()
+        .cloned()
+        .map(UpgradeStep::Revive);
     let failure = rollout
-        .relapse
+        .failed_revived_node
         .clone()
         .map(|(node, why)| UpgradeStep::Failed { node, why });
     plan.actions
@@ -123,17 +127,20 @@ pub(crate) fn roll_out(view: PlanContext<'_>, rollout: Option<&Rollout>, plan: &
         return;
     };
 
-    let instance_to_restart = match &rollout.turn {
-        Some(turn) if turn.stage != TurnStage::Due => return continue_turn(view, turn, plan),
+    let instance_to_restart = match &rollout.current_turn {
+        Some(turn) if turn.stage != UpgradeTurnStage::Due => {
+            return continue_turn(view, turn, plan);
+        }
         Some(turn) => view
             .observed
             .instances
             .iter()
             .find(|instance| instance.label == turn.node),
         None if !rollout.phase.is_active() => return,
-        None if rollout.awaits_blocks => {
-            plan.wait_reasons
-                .push(PlanWaitReason::Upgrade(Hold::UpgradeNeedsBlocks));
+        None if rollout.is_revival_unproven => {
+            plan.wait_reasons.push(PlanWaitReason::Upgrade(
+                UpgradeWaitReason::UpgradeNeedsBlocks,
+            ));
             return;
         }
         None => next_instance(view, rollout),
@@ -190,7 +197,7 @@ fn next_instance<'a>(view: PlanContext<'a>, rollout: &Rollout) -> Option<&'a Obs
     view.observed
         .instances
         .iter()
-        .filter(|instance| rollout.others.contains(&instance.label))
+        .filter(|instance| rollout.outdated_nodes.contains(&instance.label))
         .min_by_key(|instance| {
             (
                 spares::is_syncing(view, &instance.label),
@@ -207,16 +214,16 @@ fn reason_to_wait(
     rollout: &Rollout,
     instance: &ObservedInstance,
     plan: &Plan,
-) -> Option<Hold> {
+) -> Option<UpgradeWaitReason> {
     let observed = view.observed;
     let node = instance.label.clone();
     let cost = restart_cost(view, instance);
 
     // A node that already has its turn does not wait if its restart costs no vote. That includes a
     // node that has failed with the new release: it did not vote, whatever it reports.
-    let has_failed_turn = |turn: &Turn| turn.has_failed && !mutant!(RollbackNeedsCalm);
+    let has_failed_turn = |turn: &NodeUpgradeTurn| turn.has_failed && !mutant!(RollbackNeedsCalm);
     let may_restart_at_once = rollout
-        .turn
+        .current_turn
         .as_ref()
         .is_some_and(|turn| cost != RestartCost::Vote || has_failed_turn(turn));
     if may_restart_at_once {
@@ -238,7 +245,7 @@ fn reason_to_wait(
         || spares::is_syncing(view, &instance.label)
         || plan.actions.iter().any(blocks_upgrade);
     if is_busy && !mutant!(UpgradeBesideChange) {
-        return Some(Hold::UpgradeNeedsCalm { node });
+        return Some(UpgradeWaitReason::UpgradeNeedsCalm { node });
     }
 
     if cost == RestartCost::Nothing || mutant!(UpgradeBelowQuorum) {
@@ -253,7 +260,7 @@ fn reason_to_wait(
         if runs_as(seat, &instance.label) {
             // The node itself must be reporting, because only its reports after the restart can
             // prove the release. A node that is being rolled back has its turn regardless.
-            rollout.turn.is_none() && !has_recent_report(seat)
+            rollout.current_turn.is_none() && !has_recent_report(seat)
         } else {
             !seat.was_recently_heard_from || !seat.condition.is_voting()
         }
@@ -265,7 +272,7 @@ fn reason_to_wait(
         && cost == RestartCost::Vote
     {
         let validator = absent.member.node_id.clone();
-        return Some(Hold::UpgradeNeedsValidator { node, validator });
+        return Some(UpgradeWaitReason::UpgradeNeedsValidator { node, validator });
     }
 
     let validator_count = observed.seats.len();
@@ -276,8 +283,8 @@ fn reason_to_wait(
     };
     let voting_during_restart = observed.seats.iter().filter(votes_during_restart).count();
 
-    let must_wait_for_quorum = voting_during_restart < quorum && !rollout.allow_stop;
-    must_wait_for_quorum.then_some(Hold::UpgradeStopsChain {
+    let must_wait_for_quorum = voting_during_restart < quorum && !rollout.may_stop_chain;
+    must_wait_for_quorum.then_some(UpgradeWaitReason::UpgradeStopsChain {
         node,
         lack: QuorumShortfall::Restart {
             voting_during_restart,
@@ -288,16 +295,16 @@ fn reason_to_wait(
 }
 
 /// Plans the end of a restarted node's turn, or waits for its outcome.
-fn continue_turn(view: PlanContext<'_>, turn: &Turn, plan: &mut Plan) {
+fn continue_turn(view: PlanContext<'_>, turn: &NodeUpgradeTurn, plan: &mut Plan) {
     let node = turn.node.clone();
     let step = match &turn.stage {
-        TurnStage::Gone => UpgradeStep::Skip(node),
-        TurnStage::Passed => UpgradeStep::Passed(node),
-        TurnStage::Failed(why) => {
+        UpgradeTurnStage::Gone => UpgradeStep::Skip(node),
+        UpgradeTurnStage::Passed => UpgradeStep::Passed(node),
+        UpgradeTurnStage::Failed(why) => {
             let why = why.clone();
             UpgradeStep::Failed { node, why }
         }
-        TurnStage::Due | TurnStage::Away | TurnStage::Votes { .. } => {
+        UpgradeTurnStage::Due | UpgradeTurnStage::Away | UpgradeTurnStage::Votes { .. } => {
             match other_failed_validator(view, turn) {
                 Some(validator) => {
                     let why = Setback::AnotherFailed { validator };
@@ -312,11 +319,12 @@ fn continue_turn(view: PlanContext<'_>, turn: &Turn, plan: &mut Plan) {
 
 /// Returns another validator that has failed, if the restarted validator has still not voted after
 /// [`SHORTENED_TURN_TIMEOUT`] although it would have a quorum to vote with.
-fn other_failed_validator(view: PlanContext<'_>, turn: &Turn) -> Option<NodeId> {
+fn other_failed_validator(view: PlanContext<'_>, turn: &NodeUpgradeTurn) -> Option<NodeId> {
     let has_turn = |seat: &Seat| runs_as(seat, &turn.node);
-    let is_late = view.now >= turn.began + SHORTENED_TURN_TIMEOUT && turn.stage == TurnStage::Away;
+    let is_late = view.now >= turn.started_at + SHORTENED_TURN_TIMEOUT
+        && turn.stage == UpgradeTurnStage::Away;
     let seats = &view.observed.seats;
-    if !is_late || !turn.has_quorum || !seats.iter().any(has_turn) {
+    if !is_late || !turn.has_quorum_with_node || !seats.iter().any(has_turn) {
         return None;
     }
 
@@ -327,23 +335,25 @@ fn other_failed_validator(view: PlanContext<'_>, turn: &Turn) -> Option<NodeId> 
 }
 
 /// Records that the plan waits for the restarted node, and schedules the next check.
-fn wait_for_turn_outcome(view: PlanContext<'_>, turn: &Turn, plan: &mut Plan) {
+fn wait_for_turn_outcome(view: PlanContext<'_>, turn: &NodeUpgradeTurn, plan: &mut Plan) {
     let node = turn.node.clone();
     plan.wait_reasons
-        .push(PlanWaitReason::Upgrade(Hold::UpgradeTurn { node }));
+        .push(PlanWaitReason::Upgrade(UpgradeWaitReason::UpgradeTurn {
+            node,
+        }));
 
-    if view.now < turn.until {
-        plan.replan_by(turn.until);
+    if view.now < turn.vote_deadline {
+        plan.replan_by(turn.vote_deadline);
     }
     plan.replan_by(view.now + REPORT_RECHECK_INTERVAL);
 
     match turn.stage {
         // Ask for fresh heartbeats, in which the other validators report whether this node's votes
         // arrive.
-        TurnStage::Votes { proven_from } if view.now >= proven_from => {
+        UpgradeTurnStage::Votes { proven_from } if view.now >= proven_from => {
             plan.actions.push(PlanAction::Probe);
         }
-        TurnStage::Votes { proven_from } => plan.replan_by(proven_from),
+        UpgradeTurnStage::Votes { proven_from } => plan.replan_by(proven_from),
         _ => {}
     }
 }

@@ -207,7 +207,7 @@ pub enum UpgradeStep {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, IntoStaticStr, VariantNames)]
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
-pub enum Hold {
+pub enum UpgradeWaitReason {
     /// The failed nodes of a halted chain were restarted together, and must produce blocks first.
     UpgradeNeedsBlocks,
     /// The restarted node must vote for a while with the target release.
@@ -237,14 +237,14 @@ pub enum Hold {
     },
 }
 
-impl Hold {
+impl UpgradeWaitReason {
     /// Returns whether the wait is likely to end without an operator.
-    pub fn is_passing(&self) -> bool {
+    pub fn is_transient(&self) -> bool {
         !matches!(self, Self::UpgradeStopsChain { .. })
     }
 }
 
-impl fmt::Display for Hold {
+impl fmt::Display for UpgradeWaitReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::UpgradeNeedsBlocks => {
@@ -376,7 +376,7 @@ impl fmt::Display for UpgradeEvent {
 
 /// An operator's decision about the upgrade in progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum UpgradeChange {
+pub enum UpgradeDecision {
     /// No further node is restarted.
     Pause,
     /// The paused upgrade continues.

@@ -32,10 +32,10 @@ impl<'a> Cluster<'a> {
 
     pub(crate) fn input<T>(
         &mut self,
-        input: impl FnOnce(&mut Core, ClockReadings) -> InputOutcome<T>,
+        input: impl FnOnce(&mut RegistryCore, ClockReadings) -> InputOutcome<T>,
     ) -> T {
         let events = &mut self.events;
-        let logged = |core: &mut Core, at| {
+        let logged = |core: &mut RegistryCore, at| {
             let outcome = input(core, at);
             for effect in &outcome.effects {
                 if let Effect::Event(event) = effect {
@@ -116,7 +116,7 @@ impl<'a> Cluster<'a> {
     pub(crate) fn restart_registry(&mut self) {
         self.life.at.now = Now::ZERO;
         let stored = self.life.disk.stored.clone();
-        let opened = Core::open(stored, settings(), StartId([2; 16]), self.life.at);
+        let opened = RegistryCore::open(stored, settings(), StartId([2; 16]), self.life.at);
         self.life.core = self.life.disk.settle(opened.unwrap()).unwrap();
         self.life.core.restore_from_events(&self.events);
     }

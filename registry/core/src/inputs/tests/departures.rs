@@ -24,7 +24,7 @@ fn fail(site: &mut Site<'_>, node: u8) {
 }
 
 #[test]
-fn a_removed_node_disappears_from_the_status_and_stays_barred_once_revoked() {
+fn a_removed_node_disappears_from_the_status_and_cannot_register_again_once_revoked() {
     let mut disk = disk();
     let mut site = five(&mut disk);
     fail(&mut site, 5);
@@ -56,7 +56,7 @@ fn a_removed_node_disappears_from_the_status_and_stays_barred_once_revoked() {
 }
 
 #[test]
-fn a_removed_validator_is_shown_while_it_has_its_seat() {
+fn a_removed_validator_is_shown_in_the_status_while_it_is_still_in_the_validator_set() {
     let mut disk = disk();
     let mut site = five(&mut disk);
     site.input(|core, at| core.admin().leave(at, &label(4), DepartureKind::Delete))

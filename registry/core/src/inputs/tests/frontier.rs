@@ -86,7 +86,7 @@ fn ask(site: &mut Site<'_>, signed: VerifiedCaller) -> Result<FrontierResponse, 
 const FRESH: u64 = 1 << 40;
 
 #[test]
-fn a_barred_validator_is_reported_while_it_runs_in_its_old_epoch() {
+fn a_banned_former_validator_is_reported_while_it_still_runs_in_its_old_epoch() {
     let mut disk = disk();
     let mut site = after_a_replacement(&mut disk);
     bar(&mut site, 4);
@@ -130,7 +130,7 @@ fn unknown_keys_and_replayed_calls_raise_no_warning_about_a_former_validator() {
 }
 
 #[test]
-fn frontier_requests_are_rate_limited_per_key() {
+fn requests_for_the_chains_highest_proven_position_are_rate_limited_per_key() {
     let mut disk = disk();
     let mut site = after_a_replacement(&mut disk);
 
@@ -159,7 +159,7 @@ fn archive_moves_on(site: &mut Site<'_>) {
 }
 
 #[test]
-fn a_site_is_reported_as_outdated_while_a_quorum_votes_on_a_superseded_timeline() {
+fn a_deployment_is_reported_as_outdated_while_a_quorum_votes_on_a_superseded_chain_branch() {
     let mut disk = disk();
     let mut site = Site::start(&mut disk, ClusterRules::for_validators(4), &[1, 2, 3, 4, 5]);
     archive_moves_on(&mut site);
@@ -248,12 +248,12 @@ fn approvals_name_their_purpose(settings: CoreSettings) {
 }
 
 #[test]
-fn owner_approvals_to_disown_a_timeline_cover_no_other_timeline_and_no_forced_recovery() {
+fn owner_approvals_to_abandon_a_chain_branch_cover_no_other_branch_and_no_forced_recovery() {
     approvals_name_their_purpose(owned_settings());
 }
 
 #[test]
-fn offline_approvals_to_disown_a_timeline_cover_no_other_timeline_and_no_forced_recovery() {
+fn offline_key_approvals_to_abandon_a_chain_branch_cover_no_other_branch_or_forced_recovery() {
     let offline = OfflineKeys {
         keys: (101..=103).map(|holder| key(holder).public()).collect(),
         threshold: 2,

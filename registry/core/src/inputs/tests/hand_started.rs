@@ -56,13 +56,13 @@ impl<'a> Site<'a> {
         site
     }
 
-    pub(crate) fn core(&mut self) -> &mut Core {
+    pub(crate) fn core(&mut self) -> &mut RegistryCore {
         &mut self.life.core
     }
 
     pub(crate) fn input<T>(
         &mut self,
-        input: impl FnOnce(&mut Core, ClockReadings) -> InputOutcome<T>,
+        input: impl FnOnce(&mut RegistryCore, ClockReadings) -> InputOutcome<T>,
     ) -> T {
         self.life.input(input).unwrap()
     }

@@ -80,7 +80,7 @@ fn kept(ordered: Option<KeptStep>, release: Release) -> KeptData {
 }
 
 #[test]
-fn a_node_that_registers_during_its_removal_is_not_a_candidate_for_a_seat() {
+fn a_node_that_registers_during_its_removal_is_not_a_candidate_for_the_validator_set() {
     for (removing, candidates) in [(None, 1), (Some(RemovalReason::Surplus), 0)] {
         let (mut disk, mut machine) = formed();
         let record = StoredManagedNode {
@@ -153,7 +153,7 @@ fn a_stop_ordered_before_a_registry_restart_is_not_mistaken_for_a_manual_stop() 
 }
 
 #[test]
-fn an_instance_of_an_earlier_generation_is_stopped_and_never_recorded() {
+fn a_node_process_from_an_earlier_spawn_attempt_is_stopped_and_never_recorded() {
     let (mut disk, mut machine) = formed();
     let stale = std::mem::replace(&mut machine[0], instance(1, 7));
     let mut life = successor(&mut disk, &machine);

@@ -99,7 +99,7 @@ fn a_record_is_sent_to_nodes_only_after_the_external_authority_key_signs_it() {
 }
 
 #[test]
-fn a_record_that_is_signed_too_late_is_void() {
+fn an_epoch_record_that_is_signed_too_late_is_not_sent_to_nodes() {
     let mut disk = disk();
     let mut life = Life::start_with(&mut disk, 1, outside()).unwrap();
     let (number, message) = propose(&mut life);

@@ -165,10 +165,10 @@ impl World {
     /// Returns the zone in which the runtime starts the next node.
     fn place(&self) -> Option<Zone> {
         let observed = self.observe();
-        let coming = observed.kernel.candidates.iter();
+        let coming = observed.observed_cluster.candidates.iter();
         let coming: Vec<Option<Zone>> = coming.map(|one| one.zone.clone()).collect();
         let order = placement::zones_by_preference(
-            &observed.kernel,
+            &observed.observed_cluster,
             self.target,
             &coming,
             &self.rules.zones,
@@ -348,7 +348,7 @@ impl World {
             undelivered_votes_swap_deferral: None,
         };
         PlanInput {
-            kernel,
+            observed_cluster: kernel,
             retained_data: Vec::new(),
             observers: ObserverFleet::default(),
             spare_limits: SpareLimits::default(),
@@ -358,7 +358,7 @@ impl World {
 
     /// One pass of the registry, and what the rules say about it.
     pub(crate) fn pass(&mut self) -> Result<(), TestCaseError> {
-        let unneeded = surplus_candidates(&self.desired(), &self.observe().kernel);
+        let unneeded = surplus_candidates(&self.desired(), &self.observe().observed_cluster);
         let now = self.now;
         for (number, node) in &mut self.nodes {
             if unneeded.contains(&NodeId::numbered(*number)) {
@@ -383,12 +383,12 @@ impl World {
             .filter(|a| matches!(a, PlanAction::Spawn { .. }))
             .count();
         let failed = observed
-            .kernel
+            .observed_cluster
             .seats
             .iter()
             .filter(|seat| matches!(seat.condition, ValidatorCondition::Failed { .. }))
             .count();
-        let deaf = self.deaf && observed.kernel.is_registry_isolated(self.now);
+        let deaf = self.deaf && observed.observed_cluster.is_registry_isolated(self.now);
         prop_assert!(
             !deaf || planned.actions.is_empty(),
             "cut off, and does {planned:?}"
@@ -401,12 +401,12 @@ impl World {
             };
             let needed = failed.max(self.target.saturating_sub(self.set.len())) + spares;
             prop_assert!(
-                observed.kernel.candidates.len() + spawns <= needed,
+                observed.observed_cluster.candidates.len() + spawns <= needed,
                 "{spawns} more beside {:?} for {failed} failures",
-                observed.kernel.candidates
+                observed.observed_cluster.candidates
             );
             prop_assert!(
-                observed.kernel.living_node_count + spawns
+                observed.observed_cluster.living_node_count + spawns
                     <= self.rules.max_validators + self.rules.spare_nodes + 1,
                 "above MAX_NODES"
             );
@@ -418,11 +418,11 @@ impl World {
         for members in proposals {
             prop_assert!(self.pending.is_none(), "a second change in flight");
             prop_assert!(
-                observed.kernel.recently_voting_count() >= self.quorum(),
+                observed.observed_cluster.recently_voting_count() >= self.quorum(),
                 "nobody can finalise it"
             );
             let lives = |key: &PublicKey| {
-                let seats = &mut observed.kernel.seats.iter();
+                let seats = &mut observed.observed_cluster.seats.iter();
                 let seat = seats.find(|seat| seat.member.public_key == *key);
                 seat.is_none_or(|seat| seat.condition.is_voting())
             };

@@ -22,7 +22,7 @@ fn a_backup_needs_a_password_and_a_directory_of_its_own() {
     };
     for url in ["data-backup", "data/../backup"] {
         let config = read(url).unwrap();
-        assert!(config.archiver.is_some() && config.rules.backups.is_continuous);
+        assert!(config.archiver.is_some() && config.cluster_rules.backups.is_continuous);
     }
     for (outcome, name) in [
         (read("data"), "DATA_DIR"),
@@ -39,7 +39,7 @@ fn a_backup_needs_a_password_and_a_directory_of_its_own() {
 }
 
 #[test]
-fn under_compose_a_directory_is_found_at_its_mount() {
+fn under_docker_compose_a_backup_directory_resolves_to_its_mount_point() {
     for (text, is_in_compose, expected) in [
         ("/b", false, "/b"),
         ("./b", true, "/backup"),
@@ -51,9 +51,9 @@ fn under_compose_a_directory_is_found_at_its_mount() {
 }
 
 #[test]
-fn the_limits_follow_the_schedule_and_the_timers() {
+fn the_backup_age_and_lag_limits_follow_the_backup_interval_and_the_timer_settings() {
     let limits = |flags: &[&str]| {
-        let rules = ServeArgs::from_flags(flags).unwrap().rules.backups;
+        let rules = ServeArgs::from_flags(flags).unwrap().cluster_rules.backups;
         (rules.max_age.as_secs() / 3_600, rules.max_lag.as_secs())
     };
     assert_eq!(limits(&["--backup-every=1h"]), (36, 30));

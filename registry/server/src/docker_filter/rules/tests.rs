@@ -24,12 +24,12 @@ fn described() -> Value {
     })
 }
 
-fn judged(body: &Value) -> Result<Vec<String>, Denied> {
+fn judged(body: &Value) -> Result<Vec<String>, DockerCallDenial> {
     container(body.as_object().unwrap(), NET)
 }
 
 #[test]
-fn a_node_of_a_compose_file_may_be_recreated() {
+fn the_filter_allows_recreating_the_container_of_a_docker_compose_node() {
     assert_eq!(
         judged(&described()).unwrap(),
         ["axolotl_node1_data", "f00d"]
@@ -123,39 +123,39 @@ fn volumes_and_networks_with_special_options_are_denied() {
 }
 
 #[test]
-fn only_what_a_registry_calls_passes() {
+fn the_filter_allows_only_the_docker_api_calls_that_the_registry_uses() {
     for (method, path, expected) in [
-        ("GET", "/version", Requirement::Nothing),
-        ("GET", "/v1.47/events", Requirement::Nothing),
+        ("GET", "/version", DockerCallRequirement::Nothing),
+        ("GET", "/v1.47/events", DockerCallRequirement::Nothing),
         (
             "GET",
             "/v1.47/images/axolotl-node:latest/json",
-            Requirement::Nothing,
+            DockerCallRequirement::Nothing,
         ),
         (
             "GET",
             "/images/registry.example:5000/axolotl/node/json",
-            Requirement::Nothing,
+            DockerCallRequirement::Nothing,
         ),
         (
             "POST",
             "/v1.47/containers/create",
-            Requirement::Body(ObjectKind::Container),
+            DockerCallRequirement::Body(DockerObjectKind::Container),
         ),
         (
             "POST",
             "/v1.47/containers/f00d/start",
-            Requirement::OwnContainer("f00d"),
+            DockerCallRequirement::OwnContainer("f00d"),
         ),
         (
             "PUT",
             "/containers/node1/archive",
-            Requirement::OwnContainer("node1"),
+            DockerCallRequirement::OwnContainer("node1"),
         ),
         (
             "DELETE",
             "/volumes/axolotl_node5_data",
-            Requirement::OwnVolume("axolotl_node5_data"),
+            DockerCallRequirement::OwnVolume("axolotl_node5_data"),
         ),
     ] {
         let method: Method = method.parse().unwrap();

@@ -26,11 +26,11 @@ fn nodes_are_spread_over_the_available_cores() {
 }
 
 #[tokio::test]
-async fn a_child_has_its_processors_and_the_thread_keeps_its_own() {
+async fn a_child_process_is_pinned_to_its_cores_without_changing_the_parent_threads_affinity() {
     let before = sched_getaffinity(None).unwrap();
     let limits = ProcessLimits {
-        cores: Some(1),
-        memory: None,
+        cpu_cores: Some(1),
+        memory_bytes: None,
     };
     let mut command = Command::new("grep");
     command.args(["Cpus_allowed_list", "/proc/self/status"]);

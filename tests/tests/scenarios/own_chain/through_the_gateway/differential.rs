@@ -12,7 +12,7 @@ use std::{
 use alloy_consensus::TxEip1559;
 use alloy_primitives::{B256, U64, U256};
 use anyhow::{Context, ensure};
-use axolotl_client::accounts::{Account, Signed};
+use axolotl_client::accounts::{SignedTransaction, SigningAccount};
 use axolotl_common::{
     genesis::DEV_CHAIN_ID,
     head_mark::{HEAD_HEADER, HeadMark},
@@ -96,7 +96,7 @@ struct Run {
     node: Endpoint,
     gateway: Endpoint,
     /// The transactions so far, with the time of their first send.
-    sent: Vec<(Signed, Instant)>,
+    sent: Vec<(SignedTransaction, Instant)>,
     mined: BTreeSet<B256>,
     /// How often each outcome occurred, to show that the run was not trivial.
     outcomes: BTreeMap<String, usize>,
@@ -133,7 +133,7 @@ impl Run {
     }
 
     /// Returns the next nonce of an account, one behind a gap, or one that is taken. Each creation emits one log.
-    fn transaction(&mut self, account: &Account) -> Signed {
+    fn transaction(&mut self, account: &SigningAccount) -> SignedTransaction {
         let offset = [0, 0, 0, 1, 2, -1, -1][self.dice.below(7) as usize];
         let bid = 1 << self.dice.below(3);
         let signed = account.sign(TxEip1559 {
@@ -155,13 +155,13 @@ impl Run {
     }
 
     /// Returns one of the last transactions.
-    fn earlier(&mut self) -> Option<Signed> {
+    fn earlier(&mut self) -> Option<SignedTransaction> {
         let (signed, at) = self.sent.iter().nth_back(self.dice.below(4) as usize)?;
         (at.elapsed() < REPEATABLE || self.mined.contains(&signed.hash)).then(|| signed.clone())
     }
 
     fn call(&mut self, id: u64) -> Value {
-        let account = Account::dev(self.dice.below(ACCOUNTS) as usize);
+        let account = SigningAccount::dev(self.dice.below(ACCOUNTS) as usize);
         let from = account.address();
         let block = U64::from(self.dice.below(self.reference.height() + 2));
         let (hash, raw) = self

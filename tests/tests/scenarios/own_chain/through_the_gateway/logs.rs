@@ -38,7 +38,7 @@ async fn ask_each_way(url: &str, method: &str, param: &Value) -> anyhow::Result<
 async fn only_the_size_of_the_response_bounds_a_log_query() -> anyhow::Result<()> {
     let chain = Chain::start("1").await?;
     let nodes: Value = serde_json::from_str(&chain.machine.type_in("nodes --json").await?)?;
-    let node = JsonRpc::new(
+    let node = JsonRpcClient::new(
         nodes["nodes"][0]["rpc_url"]
             .as_str()
             .context("no rpc_url")?,

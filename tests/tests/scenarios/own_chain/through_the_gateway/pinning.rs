@@ -5,7 +5,7 @@ use axolotl_tests::ports::free_port;
 use super::*;
 
 /// Kills the cluster's gateway if it runs, and starts it with its data directory and this registry.
-async fn restart(cluster: &mut Cluster, registry: &str) -> anyhow::Result<JsonRpc> {
+async fn restart(cluster: &mut Cluster, registry: &str) -> anyhow::Result<JsonRpcClient> {
     for process in cluster.processes() {
         if process.program == "axolotl-gateway" {
             processes::kill(process.pid).await?;
@@ -16,7 +16,7 @@ async fn restart(cluster: &mut Cluster, registry: &str) -> anyhow::Result<JsonRp
 }
 
 /// Waits for a warning, in the gateway's status and in its log.
-async fn warns(cluster: &Cluster, gateway: &JsonRpc, code: &str) -> anyhow::Result<()> {
+async fn warns(cluster: &Cluster, gateway: &JsonRpcClient, code: &str) -> anyhow::Result<()> {
     let http = axolotl_service::http_client::builder().no_proxy().build()?;
     wait::until(code, START, async || {
         let response = http.get(format!("{}/status", gateway.url())).send().await?;
@@ -28,12 +28,13 @@ async fn warns(cluster: &Cluster, gateway: &JsonRpc, code: &str) -> anyhow::Resu
     .await
 }
 
-async fn genesis(node: &JsonRpc) -> anyhow::Result<Value> {
+async fn genesis(node: &JsonRpcClient) -> anyhow::Result<Value> {
     Ok(node.call("axolotl_status", json!([])).await?["genesis_hash"].take())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn clients_stay_with_their_chain_until_the_gateway_is_wiped() -> anyhow::Result<()> {
+async fn a_gateway_does_not_switch_to_another_chain_until_its_data_is_wiped() -> anyhow::Result<()>
+{
     let (mut cluster, second) = tokio::try_join!(Cluster::start(1), Cluster::start(1))?;
     let (registry, directory) = (cluster.registry_url(), cluster.home().join("gateway"));
     let gateway = restart(&mut cluster, &registry).await?;

@@ -18,7 +18,9 @@ use axolotl_common::{
     head_mark::{HEAD_HEADER, HeadMark},
     registry_api::NodeSelfStatus,
 };
-use axolotl_ledger::{Block, BlockAttributes, ChainSpec, Role, Tx, Unlimited, state::account_key};
+use axolotl_ledger::{
+    AccountRole, Block, BlockAttributes, ChainSpec, NoTimeLimit, Tx, state::account_key,
+};
 use axolotl_rpc::{NodeHandle, RpcContext, RpcLimits};
 use axolotl_service::http_server::bind;
 use axolotl_tests::cluster::START;
@@ -124,7 +126,7 @@ impl Replica {
                 call_timeout: START,
                 ..RpcLimits::default()
             },
-            origins: Default::default(),
+            cors_origins: Default::default(),
             access: Default::default(),
             metrics: Default::default(),
         };
@@ -223,12 +225,12 @@ impl Replica {
     /// Commits a block of this node's pool, and broadcasts it. Returns its transactions.
     pub(super) fn mine(&self, network: &Network) -> anyhow::Result<Vec<Tx>> {
         let attributes = BlockAttributes {
-            timestamp: self.chain.head().header.timestamp + 1,
-            builder: validator().public(),
+            timestamp_secs: self.chain.head().header.timestamp + 1,
+            builder_key: validator().public(),
             requests: Vec::new(),
         };
         let mut best = self.pool.best(self.base_fee());
-        let block = self.chain.build(attributes, &mut best, &Unlimited)?.block;
+        let block = self.chain.build(attributes, &mut best, &NoTimeLimit)?.block;
         self.commit(&block)?;
         network
             .conditions()
@@ -238,7 +240,7 @@ impl Replica {
     }
 
     fn commit(&self, block: &Block) -> anyhow::Result<()> {
-        let executed = self.chain.execute(block.clone(), &Unlimited)?;
+        let executed = self.chain.execute(block.clone(), &NoTimeLimit)?;
         let (epoch, round, height, hash) = (
             Epoch(0),
             Round(0),
@@ -274,7 +276,7 @@ impl Replica {
     }
 
     fn base_fee(&self) -> u64 {
-        self.chain.spec().base_fee_floor
+        self.chain.spec().initial_base_fee_floor
     }
 
     pub(super) fn height(&self) -> u64 {
@@ -297,7 +299,7 @@ impl Replica {
             .account(&account_key(&address))
             .expect("the store works");
         SenderState {
-            role: Role::Deployer,
+            role: AccountRole::Deployer,
             nonce: account.as_ref().map_or(0, |account| account.nonce),
             balance: account.map_or(U256::ZERO, |account| account.balance),
         }

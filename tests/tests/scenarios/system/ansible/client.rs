@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use alloy_primitives::U256;
 use anyhow::{Context, ensure};
 use axolotl_client::{
-    accounts::{Account, Signed},
-    json_rpc::JsonRpc,
+    accounts::{SignedTransaction, SigningAccount},
+    json_rpc::JsonRpcClient,
 };
 use axolotl_tests::{Acknowledged, load::FEES, wait};
 use futures::future::select_all;
@@ -35,7 +35,11 @@ pub(super) struct Client {
     _task: AbortOnDropHandle<()>,
 }
 
-async fn submit(gateway: &JsonRpc, signed: &Signed, delay: Duration) -> Acknowledged {
+async fn submit(
+    gateway: &JsonRpcClient,
+    signed: &SignedTransaction,
+    delay: Duration,
+) -> Acknowledged {
     wait::span(delay).await;
     loop {
         // Refused while the chain is down, and when it has the transaction already.
@@ -54,8 +58,12 @@ async fn submit(gateway: &JsonRpc, signed: &Signed, delay: Duration) -> Acknowle
     }
 }
 
-async fn send(mut gateways: Vec<JsonRpc>, first_nonce: u64, receipts: watch::Sender<Receipts>) {
-    let (from, to) = (Account::dev(0), Account::dev(1).address());
+async fn send(
+    mut gateways: Vec<JsonRpcClient>,
+    first_nonce: u64,
+    receipts: watch::Sender<Receipts>,
+) {
+    let (from, to) = (SigningAccount::dev(0), SigningAccount::dev(1).address());
     for nonce in first_nonce.. {
         let signed = from.transfer(CHAIN_ID, nonce, to, U256::from(1), FEES);
         let started = Instant::now();
@@ -78,10 +86,10 @@ async fn send(mut gateways: Vec<JsonRpc>, first_nonce: u64, receipts: watch::Sen
 
 impl Client {
     /// Starts sending, and waits for the first receipts.
-    pub(super) async fn start(gateways: Vec<JsonRpc>) -> anyhow::Result<Self> {
+    pub(super) async fn start(gateways: Vec<JsonRpcClient>) -> anyhow::Result<Self> {
         let first = gateways.first().context("no gateway")?;
         // A transfer that an earlier client left pending is signed to the same bytes again.
-        let nonce = first.nonce(Account::dev(0).address()).await?;
+        let nonce = first.nonce(SigningAccount::dev(0).address()).await?;
         let (sender, receipts) = watch::channel(Receipts::default());
         let client = Self {
             receipts,

@@ -9,9 +9,9 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
-use axolotl_client::{http::client_of, json_rpc::JsonRpc};
+use axolotl_client::{http::client_with_token, json_rpc::JsonRpcClient};
 use axolotl_common::registry_api::StatusResponse;
-use axolotl_service::{bearer::BearerToken, http_client::Trust};
+use axolotl_service::{bearer::BearerToken, http_client::TlsTrust};
 use axolotl_tests::{binaries, document};
 
 use super::bed::Bed;
@@ -261,17 +261,19 @@ impl<'a> Site<'a> {
 
     /// Returns a client that trusts only the site's CAs, and sends the token in this file of the site.
     pub(super) fn http(&self, token_file: Option<&str>) -> anyhow::Result<reqwest::Client> {
-        let trust = Trust::from_file(&self.bed.directory().join("hosts.site/ca.pem"), |_| None)?;
+        let trust = TlsTrust::from_file(&self.bed.directory().join("hosts.site/ca.pem"), |_| None)?;
         let token: Option<BearerToken> = match token_file {
             Some(file) => Some(self.read(&format!("hosts.site/{file}"))?.trim().parse()?),
             None => None,
         };
-        Ok(client_of(trust, token.as_ref(), CALL_TIMEOUT)?)
+        Ok(client_with_token(trust, token.as_ref(), CALL_TIMEOUT)?)
     }
 
-    pub(super) fn gateways(&self) -> anyhow::Result<Vec<JsonRpc>> {
+    pub(super) fn gateways(&self) -> anyhow::Result<Vec<JsonRpcClient>> {
         let http = self.http(Some("rpc_token"))?;
-        let gateway = |k: &u8| JsonRpc::over(http.clone(), &format!("https://10.0.0.{k}:8545"));
+        let gateway = |k: &u8| {
+            JsonRpcClient::with_http_client(http.clone(), &format!("https://10.0.0.{k}:8545"))
+        };
         self.machines.iter().map(gateway).collect()
     }
 

@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
-use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
+use axolotl_client::{accounts::SigningAccount, json_rpc::JsonRpcClient};
 use axolotl_common::registry_api::Notice;
 use axolotl_tests::{
     checks,
@@ -41,7 +41,7 @@ impl Sites {
         let archive = fs::canonicalize(old.0.home())?.join("archive");
         let url = archive.display();
         let gateway = old.up(&settings(&archive), "--nodes 1").await?;
-        let history = OldHistory::write(&gateway, &Account::dev(3), 5).await?;
+        let history = OldHistory::write(&gateway, &SigningAccount::dev(3), 5).await?;
         old.archived(history.last).await?;
         old.run("down").await?;
 
@@ -124,8 +124,8 @@ fn is_written_since(file: &Path, time: SystemTime) -> bool {
     written.is_ok_and(|written| written >= time)
 }
 
-async fn validator(shell: &Shell) -> anyhow::Result<JsonRpc> {
-    JsonRpc::new(&voters(shell, 1, &[]).await?[0].rpc_url, CALL)
+async fn validator(shell: &Shell) -> anyhow::Result<JsonRpcClient> {
+    JsonRpcClient::new(&voters(shell, 1, &[]).await?[0].rpc_url, CALL)
 }
 
 async fn warning(shell: &Shell, code: &str) -> anyhow::Result<Notice> {
@@ -138,7 +138,7 @@ async fn warning(shell: &Shell, code: &str) -> anyhow::Result<Notice> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_timeline_that_grows_is_not_disowned_and_a_disowned_site_fails_its_check()
+async fn a_growing_archive_branch_cannot_be_disowned_and_a_chain_on_a_disowned_one_fails_its_check()
 -> anyhow::Result<()> {
     let sites = Sites::new().await?;
     let Sites { old, new, .. } = &sites;
@@ -184,7 +184,7 @@ async fn a_timeline_that_grows_is_not_disowned_and_a_disowned_site_fails_its_che
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn retention_applies_after_a_disown_and_the_disowned_timeline_still_restores()
+async fn old_backups_expire_after_an_archive_branch_is_disowned_and_that_branch_still_restores()
 -> anyhow::Result<()> {
     let sites = Sites::new().await?;
     let Sites { old, new, .. } = &sites;
@@ -232,7 +232,8 @@ async fn retention_applies_after_a_disown_and_the_disowned_timeline_still_restor
 
 /// The manual's set-up: a default retention of `BACKUP_KEEP` + 2 intervals, and legal holds.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_object_lock_protects_verifies_with_all_history() -> anyhow::Result<()> {
+async fn the_archive_files_under_object_lock_suffice_to_verify_and_restore_all_history()
+-> anyhow::Result<()> {
     const HELD: [&str; 3] = ["key.age", "genesis.age", "packs"];
 
     let sites = Sites::new().await?;

@@ -3,7 +3,7 @@
 use std::{fs, os::unix::fs::FileExt, path::Path};
 
 use anyhow::{Context, ensure};
-use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
+use axolotl_client::{accounts::SigningAccount, json_rpc::JsonRpcClient};
 use axolotl_tests::{
     damage::{flip_block, segment},
     old_history::OldHistory,
@@ -18,7 +18,7 @@ use crate::system::restoring::{TO_DIRECTORY, voters};
 const NO_REQUESTS: &str = "0xe3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 
 /// Returns the first block from a height on that carries an epoch record.
-async fn epoch_block(node: &JsonRpc, from: u64) -> anyhow::Result<u64> {
+async fn epoch_block(node: &JsonRpcClient, from: u64) -> anyhow::Result<u64> {
     for height in from..=node.block_number().await? {
         let block = node.call(
             "eth_getBlockByNumber",
@@ -36,7 +36,7 @@ async fn epoch_block(node: &JsonRpc, from: u64) -> anyhow::Result<u64> {
 async fn is_repaired(damage: impl FnOnce(&Path, u64) -> anyhow::Result<()>) -> anyhow::Result<()> {
     let shell = Shell::new()?;
     let gateway = shell.up(TO_DIRECTORY, "--nodes 1").await?;
-    let history = OldHistory::write(&gateway, &Account::dev(3), 10).await?;
+    let history = OldHistory::write(&gateway, &SigningAccount::dev(3), 10).await?;
     for node in ["node1", "node2"] {
         let before = voters(&shell, 1, &[]).await?;
         shell.run(&format!("nodes drain {node}")).await?;

@@ -3,7 +3,7 @@
 use std::{fs, path::PathBuf, process::Stdio, time::Duration};
 
 use anyhow::{Context, ensure};
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_common::registry_api::StatusResponse;
 use axolotl_tests::{
     Acknowledged, Cluster, Options, Timers, binaries,
@@ -92,10 +92,10 @@ impl Shell {
     }
 
     /// Starts a chain whose backups have the password in `pass`; returns a client of its gateway.
-    pub(crate) async fn up(&self, variables: &str, flags: &str) -> anyhow::Result<JsonRpc> {
+    pub(crate) async fn up(&self, variables: &str, flags: &str) -> anyhow::Result<JsonRpcClient> {
         let line = format!("BACKUP_PASSWORD_FILE=pass {variables} up --detach {flags}");
         let chain = self.json(&line).await?;
-        JsonRpc::new(chain["rpc_url"].as_str().context("no rpc_url")?, CALL)
+        JsonRpcClient::new(chain["rpc_url"].as_str().context("no rpc_url")?, CALL)
     }
 
     /// Waits until the status shows a block as restorable; returns the height that it shows.
@@ -153,7 +153,10 @@ impl Shell {
     }
 
     /// Sends a transfer, and waits until its block is restorable.
-    pub(crate) async fn archive_transfer(&self, node: &JsonRpc) -> anyhow::Result<Acknowledged> {
+    pub(crate) async fn archive_transfer(
+        &self,
+        node: &JsonRpcClient,
+    ) -> anyhow::Result<Acknowledged> {
         let transfer = load::transact(node, 9, START).await?;
         self.archived(transfer.block_number).await?;
         Ok(transfer)

@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
-use axolotl_service::http_client::{self, Trust};
+use axolotl_service::http_client::{self, TlsTrust};
 use axolotl_tests::{KubernetesCluster, wait};
 use reqwest::{Client, ClientBuilder, StatusCode};
 use serde_json::{Value, json};
@@ -221,7 +221,7 @@ async fn check_endpoint(
     let pod = pods.find(|pod| pod.name.starts_with(prefix));
     let pod = pod.with_context(|| format!("no pod {prefix}…"))?;
     let address = SocketAddr::new(pod.address.parse()?, 8545);
-    let trust = Trust::from_file(certificate, |_| None)?;
+    let trust = TlsTrust::from_file(certificate, |_| None)?;
     let http = client(http_client::trusting(trust).resolve(GATEWAY, address))?;
     demands_the_token(&http, &format!("https://{GATEWAY}:8545")).await
 }

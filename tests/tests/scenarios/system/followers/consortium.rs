@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fs, process::Stdio};
 
 use anyhow::{Context, ensure};
-use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
+use axolotl_client::{accounts::SigningAccount, json_rpc::JsonRpcClient};
 use axolotl_common::registry_api::StatusResponse;
 use axolotl_tests::{
     Cluster, Options, Timers, binaries, checks,
@@ -26,7 +26,7 @@ pub(super) const FUNDED: usize = 1;
 
 struct Node {
     pid: u32,
-    client: JsonRpc,
+    client: JsonRpcClient,
 }
 
 pub(super) struct Consortium {
@@ -51,7 +51,7 @@ impl Consortium {
             cluster,
             nodes: BTreeMap::new(),
         };
-        let funded = Account::dev(FUNDED).address();
+        let funded = SigningAccount::dev(FUNDED).address();
         let mut line = format!("genesis template --chain-id 4242 --fund {funded}=1000ether");
         for number in 1..=OWNERS {
             let owner = this
@@ -132,11 +132,11 @@ impl Consortium {
         node.with_context(|| format!("there is no node{number}"))
     }
 
-    pub(super) fn client(&self, number: usize) -> anyhow::Result<JsonRpc> {
+    pub(super) fn client(&self, number: usize) -> anyhow::Result<JsonRpcClient> {
         Ok(self.node(number)?.client.clone())
     }
 
-    pub(super) async fn start_gateway(&mut self) -> anyhow::Result<JsonRpc> {
+    pub(super) async fn start_gateway(&mut self) -> anyhow::Result<JsonRpcClient> {
         let mut settings = self.credentials.server_settings();
         settings.extend([
             ("GATEWAY_TOKEN_FILE".to_owned(), self.credentials.tokens()),

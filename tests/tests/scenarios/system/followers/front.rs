@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use alloy_primitives::{Address, B256, U256};
 use anyhow::{Context, ensure};
 use axolotl_client::{
-    accounts::{Account, Signed},
-    json_rpc::{JsonRpc, RpcError},
+    accounts::{SignedTransaction, SigningAccount},
+    json_rpc::{JsonRpcClient, RpcError},
 };
 use axolotl_common::{genesis::DEV_CHAIN_ID, head_mark::HEAD_HEADER};
 use axolotl_tests::{
@@ -27,7 +27,7 @@ use crate::system::moving_in::{Migration, Source};
 /// A delay that no load on the machine can be mistaken for.
 const LONG_DELAY: Duration = Duration::from_secs(5);
 
-fn transfer(account: &Account, nonce: u64) -> Signed {
+fn transfer(account: &SigningAccount, nonce: u64) -> SignedTransaction {
     let payee = Address::repeat_byte(0x7e);
     account.transfer(DEV_CHAIN_ID, nonce, payee, U256::from(1), FEES)
 }
@@ -43,7 +43,7 @@ async fn start_moved_chain() -> anyhow::Result<Cluster> {
 
 async fn start_follower_with(
     cluster: &mut Cluster,
-    upstream: &JsonRpc,
+    upstream: &JsonRpcClient,
     name: &str,
     value: &str,
 ) -> anyhow::Result<Follower> {
@@ -56,7 +56,7 @@ async fn start_follower_with(
 }
 
 async fn ensure_not_held(
-    follower: &JsonRpc,
+    follower: &JsonRpcClient,
     method: &'static str,
     params: Value,
 ) -> anyhow::Result<()> {
@@ -94,7 +94,7 @@ async fn await_receipt(url: &str, headers: &[(&str, &str)], hash: B256) -> anyho
 async fn cost_of_unknown_hashes(
     cluster: &Cluster,
     history_url: &str,
-    entry_point: &JsonRpc,
+    entry_point: &JsonRpcClient,
 ) -> anyhow::Result<u64> {
     let calls_so_far = || cluster.metric_at(history_url, "axolotl_gateway_requests_total");
     let before = calls_so_far().await?;
@@ -109,8 +109,8 @@ async fn cost_of_unknown_hashes(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_history_url_two_tiers_serve_the_old_history_of_their_gateway() -> anyhow::Result<()>
-{
+async fn two_chained_followers_without_history_url_serve_pre_migration_history_from_the_gateway()
+-> anyhow::Result<()> {
     let mut moved = Box::pin(Migration::perform(Source::Rpc, 0, 1)).await?;
     let history_url = moved.history_url.clone();
     let cluster = moved.cluster();
@@ -154,7 +154,7 @@ async fn without_any_old_node_an_unknown_hash_gets_an_error_but_a_new_transactio
     ensure_not_held(follower, "eth_getBlockByNumber", json!(["0x7", false])).await?;
 
     // The follower never sees this one sent, and the gap in the nonces keeps it in the pool.
-    let sender = Account::dev(0);
+    let sender = SigningAccount::dev(0);
     let waiting = transfer(&sender, 1);
     node.send_raw(&waiting.raw).await?;
     let receipt = follower.by_hash("eth_getTransactionReceipt", waiting.hash);
@@ -194,7 +194,7 @@ async fn receipt_delay_holds_a_receipt_back_only_from_a_client_that_may_cache_it
     let delay = format!("{LONG_DELAY:?}");
     let follower = start_follower_with(&mut cluster, &node, "RECEIPT_DELAY", &delay).await?;
 
-    let sender = Account::dev(0);
+    let sender = SigningAccount::dev(0);
     let read_at = Instant::now();
     let nonce = follower.client().pending_nonce(sender.address()).await?;
     let signed = transfer(&sender, nonce);

@@ -66,7 +66,8 @@ async fn a_late_follower_syncs_the_state_through_a_gateway_and_continues() -> an
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_trusted_block_is_enough_and_a_wrong_one_is_never_ready() -> anyhow::Result<()> {
+async fn a_follower_syncs_with_only_a_trusted_block_and_is_never_ready_if_its_hash_is_wrong()
+-> anyhow::Result<()> {
     let mut cluster = start_chain(1).await?;
     let node = cluster.rpc("node1")?;
     grow(&node).await?;

@@ -1,7 +1,7 @@
 //! An upstream that lies changes no answer of its follower, and exhausts nothing. Each lie has its own follower and proxy.
 
 use anyhow::{Context, ensure};
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_common::{SignedRecord, membership::RecordKind, registry_api::MembershipResponse};
 use axolotl_tests::{
     Cluster, checks,
@@ -36,7 +36,7 @@ const WATCHED_BLOCKS: u64 = 5;
 /// A long chain with transfers, and a recovery: no block carries that record, so a follower needs it from its upstream.
 struct Chain {
     cluster: Cluster,
-    node: JsonRpc,
+    node: JsonRpcClient,
     genesis: String,
     recovery: SignedRecord,
 }
@@ -139,17 +139,20 @@ async fn beside_an_honest_upstream(sync: &str, further: Lie) -> anyhow::Result<(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lying_primary_changes_no_answer_after_block_sync() -> anyhow::Result<()> {
+async fn a_lying_first_upstream_changes_no_answer_of_a_follower_after_block_sync()
+-> anyhow::Result<()> {
     beside_an_honest_upstream("full", Lie::Timeline).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lying_primary_changes_no_answer_after_state_sync() -> anyhow::Result<()> {
+async fn a_lying_first_upstream_changes_no_answer_of_a_follower_after_state_sync()
+-> anyhow::Result<()> {
     beside_an_honest_upstream("snapshot", Lie::State).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_only_a_liar_a_follower_is_unready_and_shows_no_false_block() -> anyhow::Result<()> {
+async fn a_follower_whose_only_upstream_lies_stays_unready_and_serves_no_false_block()
+-> anyhow::Result<()> {
     let mut chain = Chain::start().await?;
     let mut all = Vec::new();
     let cases = BLOCKING.map(|lie| (lie, "full")).into_iter();

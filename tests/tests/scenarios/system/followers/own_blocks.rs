@@ -4,7 +4,7 @@ use std::slice;
 
 use anyhow::ensure;
 use axolotl_chain::MIN_RETAINED_BLOCKS;
-use axolotl_client::json_rpc::{JsonRpc, RpcError};
+use axolotl_client::json_rpc::{JsonRpcClient, RpcError};
 use axolotl_tests::{
     Cluster, Load, checks,
     cluster::START,
@@ -22,7 +22,7 @@ const ACCUSATION: &str = "withheld blocks";
 /// A chain that has grown while some followers were stopped.
 struct Pause {
     cluster: Cluster,
-    node: JsonRpc,
+    node: JsonRpcClient,
     genesis: String,
     /// A transaction that all those followers have executed.
     early: load::Acknowledged,
@@ -86,7 +86,7 @@ impl Pause {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn behind_a_pruned_upstream_a_follower_gives_up_only_blocks_that_it_would_prune()
+async fn behind_a_pruned_upstream_a_follower_skips_only_blocks_that_it_would_prune_itself()
 -> anyhow::Result<()> {
     let mut pause = Pause::take(&["keeping", "pruning"], MIN_RETAINED_BLOCKS + LONG).await?;
     let node = pause.node.clone();

@@ -12,7 +12,7 @@ mod wallet;
 use std::{fs, time::Duration};
 
 use anyhow::ensure;
-use axolotl_client::{accounts::Account, json_rpc::RpcError};
+use axolotl_client::{accounts::SigningAccount, json_rpc::RpcError};
 use axolotl_common::crypto::random_bytes;
 use axolotl_tests::{
     Cluster, Timers, application::Application, binaries, ethers, followers::Credentials, python,
@@ -141,7 +141,8 @@ async fn a_wallet_works_at_every_entry_point() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn countless_accounts_shut_out_no_other_address_at_any_entry_point() -> anyhow::Result<()> {
+async fn a_flood_from_ever_new_accounts_does_not_block_other_clients_at_any_entry_point()
+-> anyhow::Result<()> {
     // Each flood gets a chain of its own. It has the followers' address, so what it leaves in the
     // pool would count against their share.
     for index in 0..EntryPoints::COUNT {
@@ -149,7 +150,7 @@ async fn countless_accounts_shut_out_no_other_address_at_any_entry_point() -> an
         let entry_points = EntryPoints::start(&mut cluster, "open", &Settings::default()).await?;
         let (name, entry_point) = entry_points.all()[index];
 
-        let new_account_each_time: [Account; 0] = [];
+        let new_account_each_time: [SigningAccount; 0] = [];
         fairness::others_get_in_at(entry_point.url(), &fairness::spin(), &new_account_each_time)
             .await
             .map_err(|error| error.context(format!("at {name}")))?;
@@ -159,7 +160,8 @@ async fn countless_accounts_shut_out_no_other_address_at_any_entry_point() -> an
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_moved_chain_keeps_every_answer_at_every_entry_point() -> anyhow::Result<()> {
+async fn a_migrated_chain_gives_the_old_chains_rpc_answers_at_every_entry_point()
+-> anyhow::Result<()> {
     let mut moved = Box::pin(Migration::perform(Source::Rpc, 0, 1)).await?;
     let history_url = moved.history_url.clone();
 

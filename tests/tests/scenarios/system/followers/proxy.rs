@@ -4,7 +4,7 @@ use std::{convert::Infallible, sync::Arc};
 
 use anyhow::{Context, ensure};
 use axolotl_chain::{ServedBlock, SnapshotAnswer, SnapshotRequest};
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_common::{
     ChainId, Epoch, FinalityProof, Height, KeyPair, SignedRecord, genesis::DEV_CHAIN_ID,
     membership::RecordKind,
@@ -84,7 +84,7 @@ pub(super) struct Proxy {
 impl Proxy {
     /// Starts a liar in front of a node of a development chain. `record` is one of that chain, from which it forges others.
     pub(super) async fn lying(
-        node: &JsonRpc,
+        node: &JsonRpcClient,
         lie: Lie,
         record: &SignedRecord,
     ) -> anyhow::Result<Self> {
@@ -95,24 +95,27 @@ impl Proxy {
 
     /// Starts an honest proxy that answers only once `liar` has lied. A follower could otherwise get everything from the honest
     /// one, and never meet the lie.
-    pub(super) async fn honest_after(node: &JsonRpc, liar: &Self) -> anyhow::Result<Self> {
+    pub(super) async fn honest_after(node: &JsonRpcClient, liar: &Self) -> anyhow::Result<Self> {
         let conduct = Conduct::HonestAfter(liar.lies.clone());
         Self::start(node, conduct, liar.lies.clone()).await
     }
 
     /// Starts a proxy that acts like a gateway whose first node has pruned, and whose second has not.
-    pub(super) async fn announcing_no_old_blocks(node: &JsonRpc) -> anyhow::Result<Self> {
+    pub(super) async fn announcing_no_old_blocks(node: &JsonRpcClient) -> anyhow::Result<Self> {
         Self::start(node, Conduct::AnnouncesNoOldBlocks, watch::channel(0).1).await
     }
 
     /// Starts a proxy whose newest checkpoint stays one that the node has served within a minute.
-    pub(super) async fn keeping_checkpoint(node: &JsonRpc, height: u64) -> anyhow::Result<Self> {
+    pub(super) async fn keeping_checkpoint(
+        node: &JsonRpcClient,
+        height: u64,
+    ) -> anyhow::Result<Self> {
         let conduct = Conduct::KeepsCheckpoint(Height(height));
         Self::start(node, conduct, watch::channel(0).1).await
     }
 
     async fn start(
-        node: &JsonRpc,
+        node: &JsonRpcClient,
         conduct: Conduct,
         lies: watch::Receiver<usize>,
     ) -> anyhow::Result<Self> {
@@ -164,7 +167,7 @@ impl Shared {
                 if matches!(request, Some(SyncRequest::Head { .. })) {
                     let announced = answer["result"].as_str().and_then(decode);
                     let mut announced: Announcement = announced.context("no announcement")?;
-                    announced.oldest = announced.height;
+                    announced.oldest_height = announced.head_height;
                     answer["result"] = encode(&announced).into();
                 }
                 answer
@@ -292,13 +295,13 @@ impl Liar {
     /// `head` and `epoch` are those of the follower.
     fn alter_announcement(&self, announcement: &mut Announcement, head: Height, epoch: Epoch) {
         match self.lie {
-            Lie::Height => announcement.height = Height(u64::MAX),
+            Lie::Height => announcement.head_height = Height(u64::MAX),
             Lie::Timeline if head.0 > 1 => {
                 let mut forged = SignedRecord::clone(&self.record);
                 forged.record.kind = RecordKind::Forced;
                 forged.record.number = Epoch(epoch.0 + 1);
                 forged.record.base_height = Height(head.0 - 1);
-                announcement.timeline = vec![forged];
+                announcement.timeline_records = vec![forged];
             }
             _ => return,
         }
@@ -349,7 +352,9 @@ impl Liar {
 
     fn alter_part(&self, part: &mut Part) {
         let value = match part {
-            Part::Accounts(accounts) => accounts.first_mut().map(|first| &mut first.account),
+            Part::Accounts(accounts) => {
+                accounts.first_mut().map(|first| &mut first.encoded_account)
+            }
             Part::Slots(slots) => slots.first_mut().map(|(_, value)| value),
             Part::Branch { children, .. } => children.first_mut().map(|(_, node)| node),
             Part::Code(codes) => codes.first_mut(),

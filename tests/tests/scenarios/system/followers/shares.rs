@@ -5,8 +5,8 @@ use std::net::{IpAddr, Ipv4Addr};
 use alloy_primitives::U256;
 use anyhow::{bail, ensure};
 use axolotl_client::{
-    accounts::{Account, Fees},
-    json_rpc::{JsonRpc, RpcError},
+    accounts::{Eip1559Fees, SigningAccount},
+    json_rpc::{JsonRpcClient, RpcError},
 };
 use axolotl_tests::{
     Cluster, Timers,
@@ -37,7 +37,11 @@ async fn start_slow_chain() -> anyhow::Result<Cluster> {
 }
 
 /// Returns a client that connects from `address`, and may claim to forward for another.
-fn client_at(url: &str, address: Ipv4Addr, claimed: Option<Ipv4Addr>) -> anyhow::Result<JsonRpc> {
+fn client_at(
+    url: &str,
+    address: Ipv4Addr,
+    claimed: Option<Ipv4Addr>,
+) -> anyhow::Result<JsonRpcClient> {
     let mut headers = HeaderMap::new();
     if let Some(claimed) = claimed {
         headers.insert("x-forwarded-for", claimed.to_string().parse()?);
@@ -48,15 +52,18 @@ fn client_at(url: &str, address: Ipv4Addr, claimed: Option<Ipv4Addr>) -> anyhow:
         .timeout(START)
         .default_headers(headers)
         .local_address(IpAddr::V4(address));
-    JsonRpc::over(http.build()?, url)
+    JsonRpcClient::with_http_client(http.build()?, url)
 }
 
 /// Sends one transfer from each of `count` new accounts, and returns how many were accepted.
-async fn send(client: &JsonRpc, count: usize) -> anyhow::Result<usize> {
+async fn send(client: &JsonRpcClient, count: usize) -> anyhow::Result<usize> {
     let chain_id = client.chain_id().await?;
     let transfer = |_| {
-        let account = Account::random();
-        let free = Fees { max_fee: 0, tip: 0 };
+        let account = SigningAccount::random();
+        let free = Eip1559Fees {
+            max_fee_per_gas: 0,
+            max_priority_fee_per_gas: 0,
+        };
         let signed = account.transfer(chain_id, 0, account.address(), U256::ZERO, free);
         json!([signed.raw])
     };
@@ -113,7 +120,7 @@ impl Flood {
     }
 }
 
-async fn follower_of(cluster: &mut Cluster, upstream: &JsonRpc) -> anyhow::Result<Follower> {
+async fn follower_of(cluster: &mut Cluster, upstream: &JsonRpcClient) -> anyhow::Result<Follower> {
     let follower = Follower::new(cluster, "follower", &[upstream.url()])?
         .with("GENESIS_HASH", genesis_hash(upstream).await?)
         .started(cluster)?;
@@ -122,7 +129,8 @@ async fn follower_of(cluster: &mut Cluster, upstream: &JsonRpc) -> anyhow::Resul
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flood_at_a_follower_of_the_gateway_spares_its_neighbour() -> anyhow::Result<()> {
+async fn a_client_flooding_a_follower_of_the_gateway_does_not_block_another_client()
+-> anyhow::Result<()> {
     let mut cluster = start_slow_chain().await?;
     let gateway = cluster.start_gateway().await?;
     let follower = follower_of(&mut cluster, &gateway).await?;
@@ -132,7 +140,8 @@ async fn a_flood_at_a_follower_of_the_gateway_spares_its_neighbour() -> anyhow::
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flood_that_invents_addresses_spares_its_neighbour_too() -> anyhow::Result<()> {
+async fn a_client_flooding_a_follower_with_forged_source_addresses_does_not_block_another_client()
+-> anyhow::Result<()> {
     let mut cluster = start_slow_chain().await?;
     let gateway = cluster.start_gateway().await?;
     let follower = follower_of(&mut cluster, &gateway).await?;
@@ -143,7 +152,8 @@ async fn a_flood_that_invents_addresses_spares_its_neighbour_too() -> anyhow::Re
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flood_at_the_second_tier_of_the_gateway_spares_its_neighbour() -> anyhow::Result<()> {
+async fn a_client_flooding_a_follower_two_hops_from_the_gateway_does_not_block_another_client()
+-> anyhow::Result<()> {
     let mut cluster = start_slow_chain().await?;
     let gateway = cluster.start_gateway().await?;
     let [_first, second] = Follower::two_tiers(&mut cluster, &gateway).await?;
@@ -153,7 +163,8 @@ async fn a_flood_at_the_second_tier_of_the_gateway_spares_its_neighbour() -> any
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flood_at_the_second_tier_of_a_node_spares_its_neighbour() -> anyhow::Result<()> {
+async fn a_client_flooding_a_follower_two_hops_from_a_node_does_not_block_another_client()
+-> anyhow::Result<()> {
     let mut cluster = start_slow_chain().await?;
     let node = cluster.rpc("node1")?;
     let [_first, second] = Follower::two_tiers(&mut cluster, &node).await?;

@@ -8,7 +8,7 @@ use std::{
 use alloy_consensus::TxEip1559;
 use alloy_primitives::{Address, Bytes, TxKind, keccak256};
 use anyhow::{Context, ensure};
-use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
+use axolotl_client::{accounts::SigningAccount, json_rpc::JsonRpcClient};
 use axolotl_tests::{
     Cluster, FilledChain, Options, Timers,
     cluster::START,
@@ -42,8 +42,8 @@ fn noise(seed: u64, length: u64) -> Bytes {
 }
 
 /// Adds blocks of [`BLOCK_BYTES`] to a chain, and returns the height of the last one.
-async fn add_large_blocks(node: &JsonRpc, count: u64) -> anyhow::Result<u64> {
-    let account = Account::dev(0);
+async fn add_large_blocks(node: &JsonRpcClient, count: u64) -> anyhow::Result<u64> {
+    let account = SigningAccount::dev(0);
     let chain_id = node.chain_id().await?;
     let first_nonce = node.pending_nonce(account.address()).await?;
 
@@ -52,8 +52,8 @@ async fn add_large_blocks(node: &JsonRpc, count: u64) -> anyhow::Result<u64> {
             chain_id,
             nonce,
             gas_limit: 21_000 + 40 * BLOCK_BYTES,
-            max_fee_per_gas: FEES.max_fee,
-            max_priority_fee_per_gas: FEES.tip,
+            max_fee_per_gas: FEES.max_fee_per_gas,
+            max_priority_fee_per_gas: FEES.max_priority_fee_per_gas,
             to: TxKind::Call(account.address()),
             input: noise(nonce, BLOCK_BYTES),
             ..TxEip1559::default()
@@ -72,12 +72,16 @@ fn local(port: u16) -> SocketAddr {
 }
 
 /// Makes `entrance` lead over a line to a server of JSON-RPC.
-fn lead_to(line: &mut SlowLine, entrance: SocketAddr, server: &JsonRpc) -> anyhow::Result<()> {
+fn lead_to(
+    line: &mut SlowLine,
+    entrance: SocketAddr,
+    server: &JsonRpcClient,
+) -> anyhow::Result<()> {
     let port = server.url().trim_end_matches('/').rsplit(':').next();
     Ok(line.lead_out(entrance, local(port.context("no port")?.parse()?))?)
 }
 
-async fn reach_within(node: &JsonRpc, height: u64, deadline: Duration) -> anyhow::Result<()> {
+async fn reach_within(node: &JsonRpcClient, height: u64, deadline: Duration) -> anyhow::Result<()> {
     wait::until(&format!("height {height}"), deadline, async || {
         let reached = node.block_number().await?;
         ensure!(reached >= height, "height {reached}");
@@ -87,7 +91,12 @@ async fn reach_within(node: &JsonRpc, height: u64, deadline: Duration) -> anyhow
 }
 
 /// Checks that a node that has just started gets the backlog within twice the line's time for it.
-async fn catches_up(role: &str, node: &JsonRpc, head: u64, line: &SlowLine) -> anyhow::Result<()> {
+async fn catches_up(
+    role: &str,
+    node: &JsonRpcClient,
+    head: u64,
+    line: &SlowLine,
+) -> anyhow::Result<()> {
     let backlog_bytes = BACKLOG_BLOCKS * BLOCK_BYTES;
     let line_time = Duration::from_secs(backlog_bytes / LINE_BYTES_PER_SECOND);
     let started_at = Instant::now();

@@ -1,7 +1,7 @@
 //! A follower or validator that is cut off does not look current, and neither does its gateway.
 
 use anyhow::{Context, ensure};
-use axolotl_client::json_rpc::{JsonRpc, quantity};
+use axolotl_client::json_rpc::{JsonRpcClient, quantity};
 use axolotl_tests::{
     Cluster, Timers, checks,
     cluster::{CALL, START},
@@ -23,8 +23,8 @@ const WARNING: &str = "no_current_node";
 
 /// A member's node, and a gateway that has no other node.
 struct Site {
-    node: JsonRpc,
-    gateway: JsonRpc,
+    node: JsonRpcClient,
+    gateway: JsonRpcClient,
     http: reqwest::Client,
 }
 
@@ -37,7 +37,7 @@ impl Site {
         Self::of_node(cluster, follower.client().clone()).await
     }
 
-    async fn of_node(cluster: &mut Cluster, node: JsonRpc) -> anyhow::Result<Self> {
+    async fn of_node(cluster: &mut Cluster, node: JsonRpcClient) -> anyhow::Result<Self> {
         let settings = [("REGISTRY_URL", ""), ("GATEWAY_NODES", node.url())];
         let gateway = cluster.start_gateway_with(free_port()?, &settings).await?;
         let http = axolotl_service::http_client::builder();
@@ -107,7 +107,7 @@ impl Site {
 struct SyncReports(WebSocketStream<MaybeTlsStream<TcpStream>>);
 
 impl SyncReports {
-    async fn open(server: &JsonRpc) -> anyhow::Result<Self> {
+    async fn open(server: &JsonRpcClient) -> anyhow::Result<Self> {
         let url = server.url().replace("http://", "ws://");
         let (mut socket, _) = Box::pin(connect_async(url)).await?;
         let call =
@@ -135,7 +135,7 @@ impl SyncReports {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_validator_without_a_quorum_makes_the_site_stale_and_subscribers_learn_it()
+async fn a_validator_without_a_quorum_and_its_gateway_report_being_stale_and_notify_subscribers()
 -> anyhow::Result<()> {
     let mut cluster = start_chain(2).await?;
     let validator = cluster.rpc("node1")?;
@@ -167,7 +167,8 @@ async fn a_validator_without_a_quorum_makes_the_site_stale_and_subscribers_learn
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_revoked_token_or_a_silent_upstream_makes_the_site_stale() -> anyhow::Result<()> {
+async fn a_follower_and_its_gateway_report_being_stale_on_a_revoked_token_or_silent_upstream()
+-> anyhow::Result<()> {
     let mut cluster = start_chain(1).await?;
     let credentials = Credentials::create(&cluster)?;
     let mut upstream = cluster.hand("observer")?;
@@ -201,7 +202,8 @@ async fn a_revoked_token_or_a_silent_upstream_makes_the_site_stale() -> anyhow::
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failover_and_the_pauses_of_an_idle_chain_leave_the_site_current() -> anyhow::Result<()> {
+async fn an_upstream_failover_and_idle_periods_do_not_make_a_followers_gateway_stale()
+-> anyhow::Result<()> {
     let mut cluster = Cluster::start_with_template(1, Timers::Production, |template| {
         // Blocks are further apart than the gateway waits before it warns.
         let timing = json!({ "emptyBlockIntervalMs": 7_000, "sealVetoMs": 21_000 });

@@ -1,7 +1,7 @@
 //! Twenty followers in two tiers, while the chain and their upstreams change.
 
 use anyhow::{Context, ensure};
-use axolotl_client::json_rpc::{JsonRpc, quantity};
+use axolotl_client::json_rpc::{JsonRpcClient, quantity};
 use axolotl_common::{membership::RecordKind, registry_api::MembershipResponse};
 use axolotl_tests::{
     checks,
@@ -33,7 +33,7 @@ async fn start_followers(chain: &mut Consortium) -> anyhow::Result<Vec<Follower>
         };
         let (label, urls) = (
             format!("follower{place}"),
-            upstreams.each_ref().map(JsonRpc::url),
+            upstreams.each_ref().map(JsonRpcClient::url),
         );
         let follower = Follower::new(&chain.cluster, &label, &urls)?
             .with("GENESIS_HASH", &genesis)
@@ -48,7 +48,7 @@ async fn start_followers(chain: &mut Consortium) -> anyhow::Result<Vec<Follower>
 }
 
 /// Checks that every follower gets a new block, and then the receipt of a transfer that is sent to the last one.
-async fn keep_up(followers: &[Follower], validator: &JsonRpc) -> anyhow::Result<()> {
+async fn keep_up(followers: &[Follower], validator: &JsonRpcClient) -> anyhow::Result<()> {
     let next = validator.block_number().await? + 1;
     for follower in followers {
         checks::reach(follower.client(), next).await?;
@@ -56,13 +56,15 @@ async fn keep_up(followers: &[Follower], validator: &JsonRpc) -> anyhow::Result<
     }
     let last = followers.last().context("no follower")?;
     let transfer = load::transact(last.client(), FUNDED, START).await?;
-    let mut clients: Vec<JsonRpc> = followers.iter().map(|one| one.client().clone()).collect();
+    let mut clients: Vec<JsonRpcClient> =
+        followers.iter().map(|one| one.client().clone()).collect();
     clients.push(validator.clone());
     checks::all_present(&clients, &[transfer]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn twenty_followers_keep_up_through_every_change() -> anyhow::Result<()> {
+async fn twenty_followers_keep_up_through_a_parameter_change_a_replacement_and_a_recovery()
+-> anyhow::Result<()> {
     let mut chain = Consortium::start().await?;
     let validator = chain.client(1)?;
     let mut followers = start_followers(&mut chain).await?;

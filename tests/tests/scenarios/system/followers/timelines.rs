@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::{Context, ensure};
-use axolotl_client::accounts::Account;
+use axolotl_client::accounts::SigningAccount;
 use axolotl_tests::{checks, cluster::START, followers::Follower, load};
 use serde_json::Value;
 
@@ -24,7 +24,7 @@ const FUNDED: usize = 9;
 async fn write_template(shell: &Shell) -> anyhow::Result<()> {
     let made = shell.json("authority new-key offline.key").await?;
     let key = made["public_key"].as_str().context("no key")?;
-    let funded = Account::dev(FUNDED).address();
+    let funded = SigningAccount::dev(FUNDED).address();
     let line = format!(
         "genesis template --chain-id 4242 --out chain.json --fund {funded}=9ether --offline-key {key}"
     );
@@ -47,7 +47,8 @@ async fn restart(shell: &Shell, restore: &str) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restart_below_the_head_stops_both_tiers_and_deletes_nothing() -> anyhow::Result<()> {
+async fn restoring_a_chain_to_an_earlier_height_stops_two_chained_followers_and_keeps_their_data()
+-> anyhow::Result<()> {
     let mut shell = Shell::new()?;
     write_template(&shell).await?;
     let variables = format!("{SERVING} {TO_DIRECTORY}");

@@ -260,12 +260,12 @@ async fn end_observers(cluster: &Cluster) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_joins_by_the_state_of_a_peer_whatever_is_killed() -> anyhow::Result<()> {
+async fn a_node_joins_by_state_sync_even_if_it_or_its_peer_is_killed() -> anyhow::Result<()> {
     joins_whatever_is_killed(Host::Process).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_container_joins_by_the_state_of_a_peer_whatever_is_killed() -> anyhow::Result<()> {
+async fn a_container_joins_by_state_sync_even_if_it_or_its_peer_is_killed() -> anyhow::Result<()> {
     joins_whatever_is_killed(Host::Container).await
 }
 

@@ -11,7 +11,7 @@ use std::{
 
 use alloy_primitives::B256;
 use anyhow::{Context, bail, ensure};
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_common::{Height, registry_api::NodeSelfStatus};
 use axolotl_tests::{
     Cluster, FilledChain, HandNode, Load, Options, checks,
@@ -59,7 +59,7 @@ async fn joined(
 }
 
 /// What a node answers about the old blocks: the first with its receipts, one of the middle, and all logs about one slot.
-async fn history(node: &JsonRpc, blocks: u64) -> anyhow::Result<Vec<Value>> {
+async fn history(node: &JsonRpcClient, blocks: u64) -> anyhow::Result<Vec<Value>> {
     let mut answers = Vec::new();
     for height in [1, blocks / 2] {
         let height = format!("{height:#x}");
@@ -70,7 +70,7 @@ async fn history(node: &JsonRpc, blocks: u64) -> anyhow::Result<Vec<Value>> {
         answers.push(node.call("eth_getBlockReceipts", json!([height])).await?);
     }
     let old = node.block(blocks / 3).await?.context("no such block")?;
-    let hash = *old.transactions.first().context("an empty block")?;
+    let hash = *old.transaction_hashes.first().context("an empty block")?;
     let receipt = node.by_hash("eth_getTransactionReceipt", hash).await?;
     answers.push(receipt.context("no receipt")?);
     // The first slot of the contract.

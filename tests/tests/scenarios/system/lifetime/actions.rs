@@ -1,7 +1,7 @@
 //! What operators do and suffer. Each action checks its own effect, and leaves no fault behind.
 
 use anyhow::ensure;
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_common::registry_api::{NodeState, NodeStatus, Role, StatusResponse};
 use axolotl_tests::{dice::Dice, processes::Signal};
 use std::collections::BTreeMap;
@@ -220,7 +220,7 @@ async fn take_out_node(site: &mut Site, verb: &str, node: &NodeStatus) -> anyhow
 /// Gives every seat to a node that starts empty, while a client compares what it sees.
 pub(super) async fn replace_all(site: &mut Site) -> anyhow::Result<()> {
     let http = site.http.clone();
-    let client = |url: &str| JsonRpc::over(http.clone(), url);
+    let client = |url: &str| JsonRpcClient::with_http_client(http.clone(), url);
     let before = super::checks::settled(site).await?;
     let view = View::record(client(&site.units[site.all(Kind::Gateway)[0]].url)?).await?;
     let is_everywhere = async |site: &Site| {

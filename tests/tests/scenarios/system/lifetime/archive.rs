@@ -3,7 +3,7 @@
 use std::{fs, path::Path, time::Duration};
 
 use anyhow::{Context, ensure};
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_tests::{
     events,
     processes::{self, Signal},
@@ -124,7 +124,7 @@ pub(super) async fn lose_site(site: &mut Site, height: Option<u64>) -> anyhow::R
         "the epoch was {}: {report}",
         before.epoch
     );
-    let rpc = JsonRpc::over(site.http.clone(), &gateway)?;
+    let rpc = JsonRpcClient::with_http_client(site.http.clone(), &gateway)?;
     site.client.resume_from(end, rpc).await?;
 
     // The units take over from the processes that the restore has started.

@@ -1,7 +1,7 @@
 //! What must hold whenever the faults have ended.
 
 use anyhow::{Context, ensure};
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_common::registry_api::{NodeStatus, Role, StatusResponse, ZONE_AT_RISK};
 
 use super::{
@@ -135,7 +135,7 @@ pub(super) async fn finish(mut site: Site) -> anyhow::Result<()> {
         .map(|node| &node.rpc_url)
         .chain([gateway])
     {
-        let node = JsonRpc::over(site.http.clone(), url)?;
+        let node = JsonRpcClient::with_http_client(site.http.clone(), url)?;
         site.client.check(&node).await?;
         if let Some(history) = &site.history {
             eventually("the first blocks", async || history.check(&node).await).await?;

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use alloy_primitives::{B256, U256, utils::Unit};
 use anyhow::{Context, ensure};
-use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
+use axolotl_client::{accounts::SigningAccount, json_rpc::JsonRpcClient};
 use axolotl_tests::{
     load::{Acknowledged, FEES},
     wait,
@@ -18,14 +18,18 @@ const CHAIN_ID: u64 = 4242;
 const PACE: Duration = Duration::from_millis(400);
 
 pub(super) struct Client {
-    own: Arc<Account>,
+    own: Arc<SigningAccount>,
     receipts: watch::Sender<Vec<Acknowledged>>,
     task: Option<AbortOnDropHandle<()>>,
 }
 
 /// Sends the funding and then transfers, from the first that has no receipt.
-async fn send(gateway: JsonRpc, own: Arc<Account>, receipts: watch::Sender<Vec<Acknowledged>>) {
-    let funder = Account::dev(0);
+async fn send(
+    gateway: JsonRpcClient,
+    own: Arc<SigningAccount>,
+    receipts: watch::Sender<Vec<Acknowledged>>,
+) {
+    let funder = SigningAccount::dev(0);
     let funding = funder.transfer(
         CHAIN_ID,
         0,
@@ -57,9 +61,9 @@ async fn send(gateway: JsonRpc, own: Arc<Account>, receipts: watch::Sender<Vec<A
 }
 
 impl Client {
-    pub(super) fn start(gateway: JsonRpc) -> Self {
+    pub(super) fn start(gateway: JsonRpcClient) -> Self {
         let mut client = Self {
-            own: Arc::new(Account::random()),
+            own: Arc::new(SigningAccount::random()),
             receipts: watch::Sender::new(Vec::new()),
             task: None,
         };
@@ -67,7 +71,7 @@ impl Client {
         client
     }
 
-    fn spawn(&mut self, gateway: JsonRpc) {
+    fn spawn(&mut self, gateway: JsonRpcClient) {
         let sending = send(gateway, Arc::clone(&self.own), self.receipts.clone());
         self.task = Some(AbortOnDropHandle::new(tokio::spawn(sending)));
     }
@@ -80,7 +84,7 @@ impl Client {
     pub(super) async fn resume_from(
         &mut self,
         height: u64,
-        gateway: JsonRpc,
+        gateway: JsonRpcClient,
     ) -> anyhow::Result<()> {
         let mut kept = self.receipts.borrow().clone();
         let count = kept.partition_point(|sent| sent.block_number <= height);
@@ -140,7 +144,7 @@ impl Client {
 
     /// Checks that a node has every acknowledged transaction, in the block that its receipt named. A block's hash covers all
     /// blocks below it, so nodes that pass are on one chain.
-    pub(super) async fn check(&self, node: &JsonRpc) -> anyhow::Result<()> {
+    pub(super) async fn check(&self, node: &JsonRpcClient) -> anyhow::Result<()> {
         let all = self.receipts.borrow().clone();
         for sent in all {
             let found = eventually(&format!("{} at {}", sent.hash, node.url()), async || {
@@ -148,7 +152,7 @@ impl Client {
             })
             .await?;
             ensure!(
-                found.success && found.block_hash == sent.block_hash,
+                found.is_success && found.block_hash == sent.block_hash,
                 "a fork: {sent:?} became {found:?} at {}",
                 node.url()
             );

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use axolotl_client::accounts::Account;
+use axolotl_client::accounts::SigningAccount;
 use axolotl_tests::{
     Timers,
     dice::Dice,
@@ -169,7 +169,7 @@ impl Deployment {
     }
 
     async fn write_genesis(&self, shell: &Shell) -> anyhow::Result<()> {
-        let [funder, historian] = [0, HISTORIAN].map(|index| Account::dev(index).address());
+        let [funder, historian] = [0, HISTORIAN].map(|index| SigningAccount::dev(index).address());
         let mut line = format!(
             "axolotl genesis template --chain-id 4242 --fund {funder}=1000000ether --fund {historian}=100ether --out chain.json"
         );

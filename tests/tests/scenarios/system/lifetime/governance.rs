@@ -195,7 +195,8 @@ pub(super) async fn interleave(site: &mut Site, dice: &mut Dice) -> anyhow::Resu
 }
 
 #[tokio::test]
-async fn owners_always_restore_a_working_chain() -> anyhow::Result<()> {
+async fn a_consortium_returns_to_a_working_chain_after_random_governance_actions_and_faults()
+-> anyhow::Result<()> {
     let (mut site, mut dice) = (
         Site::start(consortium(2)).await?,
         Dice::with_default("governance", 1),

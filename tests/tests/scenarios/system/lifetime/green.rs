@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_common::registry_api::{NodeSelfStatus, StatusResponse, ZoneLossEffect};
 use serde_json::json;
 
@@ -47,7 +47,7 @@ pub(super) async fn is_true(site: &Site) -> anyhow::Result<()> {
     let status: StatusResponse = serde_json::from_slice(&check.stdout)?;
     let mut voting = Vec::new();
     for node in status.nodes.values() {
-        let own = JsonRpc::over(site.http.clone(), &node.rpc_url)?
+        let own = JsonRpcClient::with_http_client(site.http.clone(), &node.rpc_url)?
             .get::<NodeSelfStatus>("axolotl_status", json!([]))
             .await;
         voting.extend(
@@ -76,7 +76,7 @@ pub(super) async fn is_true(site: &Site) -> anyhow::Result<()> {
         );
     }
 
-    let gateway = JsonRpc::over(
+    let gateway = JsonRpcClient::with_http_client(
         site.http.clone(),
         &site.units[site.all(Kind::Gateway)[0]].url,
     )?;

@@ -216,7 +216,8 @@ async fn machines_reboot_in_turn_without_a_recovery_or_an_alert() -> anyhow::Res
 }
 
 #[tokio::test]
-async fn a_reservation_is_exclusive_outlives_the_registry_and_expires() -> anyhow::Result<()> {
+async fn a_zones_maintenance_window_is_exclusive_survives_a_registry_restart_and_expires()
+-> anyhow::Result<()> {
     let mut site = Site::start(Deployment {
         zones: true,
         machines: vec![1, 1, 2, 3],

@@ -148,7 +148,8 @@ async fn fill_disk(site: &mut Site, unit: usize, writes_left: u64) -> anyhow::Re
 }
 
 #[tokio::test]
-async fn a_members_check_stays_accurate_through_outages_and_full_disks() -> anyhow::Result<()> {
+async fn a_consortium_members_status_check_stays_accurate_through_outages_and_full_disks()
+-> anyhow::Result<()> {
     let mut dice = Dice::with_default("members", 1);
     let mut site = Site::start(Deployment {
         owners: true,

@@ -15,7 +15,8 @@ use super::{
 };
 
 #[tokio::test]
-async fn a_standby_takes_backups_and_stops_only_itself() -> anyhow::Result<()> {
+async fn a_standby_registry_replica_takes_backups_and_stopping_a_replica_restarts_no_node()
+-> anyhow::Result<()> {
     let mut site = Site::start(Deployment {
         managed: true,
         etcd: true,
@@ -101,7 +102,8 @@ async fn a_wiped_machine_rejoins_with_its_node_and_its_etcd_member() -> anyhow::
 }
 
 #[tokio::test]
-async fn a_seat_returns_after_a_reboot_and_alerts_outlive_the_registry() -> anyhow::Result<()> {
+async fn a_rebooted_machines_node_is_a_validator_again_and_alerts_survive_a_registry_failover()
+-> anyhow::Result<()> {
     let mut site = Site::start(Deployment {
         zones: true,
         machines: vec![1, 2, 3, 4, 1],
@@ -132,7 +134,8 @@ async fn a_seat_returns_after_a_reboot_and_alerts_outlive_the_registry() -> anyh
 }
 
 #[tokio::test]
-async fn tls_faults_and_a_shutdown_are_named() -> anyhow::Result<()> {
+async fn the_status_check_reports_untrusted_tls_certificates_and_healing_blocked_by_a_shutdown()
+-> anyhow::Result<()> {
     let mut site = Site::start(Deployment {
         secure: true,
         machines: vec![1, 2, 3, 4],

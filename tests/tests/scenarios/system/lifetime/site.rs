@@ -3,9 +3,9 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use anyhow::{Context, ensure};
-use axolotl_client::{accounts::Account, http::client_of, json_rpc::JsonRpc};
+use axolotl_client::{accounts::SigningAccount, http::client_with_token, json_rpc::JsonRpcClient};
 use axolotl_common::registry_api::{NodeStatus, Role, StatusResponse};
-use axolotl_service::http_client::Trust;
+use axolotl_service::http_client::TlsTrust;
 use axolotl_tests::{old_history::OldHistory, posts, processes, wait};
 use serde_json::Value;
 use tokio::sync::watch;
@@ -80,8 +80,8 @@ impl Site {
             Ok(())
         });
         let units = deployment.install(&shell, &webhook.await?).await?;
-        let http = client_of(Trust::Everybody, Some(&TOKEN.parse()?), CALL_TIMEOUT)?;
-        let client = Client::start(JsonRpc::over(
+        let http = client_with_token(TlsTrust::Everybody, Some(&TOKEN.parse()?), CALL_TIMEOUT)?;
+        let client = Client::start(JsonRpcClient::with_http_client(
             http.clone(),
             &units.last().context("no gateway")?.url,
         )?);
@@ -101,12 +101,12 @@ impl Site {
             site.admit(unit).await?;
         }
         checks::settled(&site).await?;
-        let gateway = JsonRpc::over(
+        let gateway = JsonRpcClient::with_http_client(
             site.http.clone(),
             &site.units[site.all(Kind::Gateway)[0]].url,
         )?;
         site.history =
-            Some(OldHistory::write(&gateway, &Account::dev(HISTORIAN), OLD_BLOCKS).await?);
+            Some(OldHistory::write(&gateway, &SigningAccount::dev(HISTORIAN), OLD_BLOCKS).await?);
         Ok(site)
     }
 

@@ -4,7 +4,7 @@ use std::{convert::Infallible, time::Duration};
 
 use alloy_primitives::{B256, hex};
 use anyhow::{Context, ensure};
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_tests::{
     application::{Application, REVERTS, SOLD_OUT},
     checks,
@@ -22,7 +22,7 @@ const PACE: Duration = Duration::from_millis(100);
 
 /// Calls with their answers.
 pub(super) struct View {
-    gateway: JsonRpc,
+    gateway: JsonRpcClient,
     answers: Vec<(&'static str, Value, Value)>,
     /// Each with its last queued transaction. Nonce 0 is missing.
     senders: Vec<(Application, B256)>,
@@ -30,7 +30,7 @@ pub(super) struct View {
 
 impl View {
     /// Makes a log, a revert and queued transactions, and records what the gateway says of them.
-    pub(super) async fn record(gateway: JsonRpc) -> anyhow::Result<Self> {
+    pub(super) async fn record(gateway: JsonRpcClient) -> anyhow::Result<Self> {
         let app = Application::funded(&gateway).await?;
         let (own, logs) = (app.account.address(), app.deploy(&hex!("335f5fa1")).await?);
         app.send(logs.into(), &[], 50_000).await?;
@@ -86,7 +86,7 @@ impl View {
         })
     }
 
-    async fn compare(&self, rpc: &JsonRpc) -> anyhow::Result<()> {
+    async fn compare(&self, rpc: &JsonRpcClient) -> anyhow::Result<()> {
         for (method, params, expected) in &self.answers {
             let found = rpc.call(method, params.clone()).await.context(*method)?;
             ensure!(
@@ -106,7 +106,7 @@ impl View {
     }
 
     /// Waits until each node gives the answers by itself.
-    pub(super) async fn is_held_by(&self, nodes: &[JsonRpc]) -> anyhow::Result<()> {
+    pub(super) async fn is_held_by(&self, nodes: &[JsonRpcClient]) -> anyhow::Result<()> {
         for node in nodes {
             eventually(&format!("{} to have the client's view", node.url()), || {
                 self.compare(node)

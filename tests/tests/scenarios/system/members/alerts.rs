@@ -38,7 +38,7 @@ async fn finish(consortium: Consortium, fired: &[&str]) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rebooting_one_machine_after_the_other_raises_nothing() -> anyhow::Result<()> {
+async fn rebooting_one_machine_after_the_other_fires_no_alert() -> anyhow::Result<()> {
     let consortium = Consortium::start().await?;
     watch(&consortium).await?;
 
@@ -57,7 +57,7 @@ flock disk/data/lock true";
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_site_that_is_off_fires_its_alert() -> anyhow::Result<()> {
+async fn switching_off_all_machines_of_a_member_fires_the_site_down_alert() -> anyhow::Result<()> {
     let consortium = Consortium::start().await?;
     let prometheus = watch(&consortium).await?;
 

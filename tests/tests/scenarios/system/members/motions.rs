@@ -14,8 +14,8 @@ const OPPONENT: u8 = 7;
 const APPROVERS: [u8; 5] = [1, 2, 3, 4, 5];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn five_single_approvals_remove_an_owner_while_all_seven_keep_swapping() -> anyhow::Result<()>
-{
+async fn five_approvals_remove_one_of_seven_owners_while_validators_keep_being_replaced()
+-> anyhow::Result<()> {
     let owners = Owners::start(OPPONENT, json!({})).await?;
     owners.operate("registry owners remove org7").await?;
     let proposal = owners
@@ -84,7 +84,8 @@ async fn five_single_approvals_remove_an_owner_while_all_seven_keep_swapping() -
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn approvals_outlast_a_swap_only_once_the_oldest_release_has_risen() -> anyhow::Result<()> {
+async fn approvals_survive_a_validator_replacement_only_once_oldest_release_is_raised_to_0_7()
+-> anyhow::Result<()> {
     let owners = Owners::start(4, json!({ "oldestRelease": "0.6" })).await?;
     let has_data_format = async |version: u32| {
         let check = format!("test $(<data/version) = {version}");

@@ -39,8 +39,8 @@ async fn wait_condition(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_member_is_warned_of_a_silent_one_which_is_parked_and_returns() -> anyhow::Result<()>
-{
+async fn members_are_warned_of_a_silent_member_suspend_its_validator_and_later_readmit_it()
+-> anyhow::Result<()> {
     let owners = Owners::start(4, json!({})).await?;
     let title = "Members that disappear";
 
@@ -84,7 +84,7 @@ async fn every_member_is_warned_of_a_silent_one_which_is_parked_and_returns() ->
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_two_of_four_members_the_advice_leads_to_a_successor_with_the_history()
+async fn after_two_of_four_members_vanish_the_advised_steps_start_a_new_chain_with_the_old_history()
 -> anyhow::Result<()> {
     let owners = Owners::start(4, json!({})).await?;
     let machines = &owners.machines;

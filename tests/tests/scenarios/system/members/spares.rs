@@ -33,8 +33,8 @@ fn is_disk_alerted(status: &StatusResponse) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_validator_that_was_replaced_during_an_outage_takes_its_seat_back() -> anyhow::Result<()>
-{
+async fn a_validator_replaced_during_an_outage_can_later_take_over_from_its_replacement()
+-> anyhow::Result<()> {
     let consortium = Consortium::start().await?;
     let machines = &consortium.machines;
 
@@ -95,7 +95,7 @@ cp -a copy disk/data";
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_validator_that_crashes_after_every_start_loses_its_seat() -> anyhow::Result<()> {
+async fn a_validator_that_crashes_after_every_start_is_replaced() -> anyhow::Result<()> {
     let consortium = Consortium::start().await?;
 
     // Each process lives long enough to register, and then the supervisor starts the next one.

@@ -28,7 +28,8 @@ fn ensure_says(said: &str, parts: &[&str]) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_sees_its_chain_from_its_site_directory_and_its_machines() -> anyhow::Result<()> {
+async fn status_and_doctor_work_from_a_members_deployment_directory_and_on_its_machines()
+-> anyhow::Result<()> {
     let mut consortium = Consortium::start().await?;
     consortium.start_gateway(FIRST, &[FIRST, SECOND])?;
     write_site_directory(&consortium, FIRST).await?;
@@ -145,7 +146,7 @@ fn cron_command() -> anyhow::Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_line_for_cron_is_silent_during_a_restart_and_reports_a_site_that_is_off()
+async fn the_cron_check_is_silent_during_a_restart_and_reports_when_a_members_machines_are_off()
 -> anyhow::Result<()> {
     let consortium = Consortium::start().await?;
     let machines = &consortium.machines;

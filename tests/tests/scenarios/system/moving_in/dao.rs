@@ -3,7 +3,7 @@
 use alloy_primitives::{Address, B256, Bytes, TxKind, U64, U256, hex};
 use alloy_sol_types::SolCall;
 use anyhow::{Context, ensure};
-use axolotl_client::json_rpc::{JsonRpc, RpcError, quantity};
+use axolotl_client::json_rpc::{JsonRpcClient, RpcError, quantity};
 use axolotl_tests::{application::Application, checks, cluster::START, load};
 use serde_json::{Value, json};
 
@@ -58,7 +58,7 @@ fn call_at(height: u64, to: Address, input: Vec<u8>) -> Value {
 }
 
 /// Sends transfers until the head is at a height.
-async fn advance(rpc: &JsonRpc, height: u64) -> anyhow::Result<()> {
+async fn advance(rpc: &JsonRpcClient, height: u64) -> anyhow::Result<()> {
     while rpc.block_number().await? < height {
         load::transact(rpc, 1, START).await?;
     }
@@ -76,7 +76,7 @@ async fn create(app: &Application, code: &str, arguments: &[u8]) -> anyhow::Resu
 
 impl Dao {
     /// Gives a chain more blocks than `BLOCKHASH` reaches, locked tokens, and 10,000 logs.
-    pub(super) async fn deploy(rpc: &JsonRpc) -> anyhow::Result<Self> {
+    pub(super) async fn deploy(rpc: &JsonRpcClient) -> anyhow::Result<Self> {
         let earliest = checks::origin(rpc).await?;
         advance(rpc, earliest + HASH_WINDOW).await?;
         let app = Application::funded(rpc).await?;
@@ -229,7 +229,12 @@ impl Dao {
             let found: B256 = rpc.get("eth_call", call).await?;
             let expected = match at - height > HASH_WINDOW {
                 true => B256::ZERO,
-                false => rpc.block(height + 1).await?.context("no block")?.parent,
+                false => {
+                    rpc.block(height + 1)
+                        .await?
+                        .context("no block")?
+                        .parent_hash
+                }
             };
             ensure!(
                 found == expected,

@@ -24,7 +24,7 @@ impl Migration {
         )
     }
 
-    async fn check_copy_at(&self, gateway: &JsonRpc) -> anyhow::Result<()> {
+    async fn check_copy_at(&self, gateway: &JsonRpcClient) -> anyhow::Result<()> {
         for (method, params, expected) in &self.recorded {
             let found = gateway.call(method, params.clone()).await;
             let is_right = match &found {
@@ -80,7 +80,8 @@ impl Migration {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_answers_for_the_deleted_old_node() -> anyhow::Result<()> {
+async fn a_file_copy_of_the_old_chains_history_is_served_after_the_old_node_is_deleted()
+-> anyhow::Result<()> {
     let mut moved = Box::pin(Migration::perform(Source::RpcWithCopy, HIGH_ORIGIN, 1)).await?;
     Box::pin(moved.compare_chains()).await?;
     moved.old.run("down --wipe").await?;

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context, ensure};
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_common::{
     Height,
     registry_api::{Notice, StatusResponse},
@@ -26,7 +26,7 @@ const BLOCKS: u64 = 1_500;
 pub(super) const FILL: [&str; 6] = ["--blocks", "1500", "--slots", "100", "--transactions", "2"];
 
 /// Returns what a node says about a block.
-pub(super) async fn answers(node: &JsonRpc, height: u64) -> anyhow::Result<Vec<Value>> {
+pub(super) async fn answers(node: &JsonRpcClient, height: u64) -> anyhow::Result<Vec<Value>> {
     let height = format!("{height:#x}");
     Ok(vec![
         node.call("eth_getBlockByNumber", json!([height, true]))

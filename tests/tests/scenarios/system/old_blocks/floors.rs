@@ -4,7 +4,7 @@
 use std::fs;
 
 use anyhow::{Context, ensure};
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_common::registry_api::{StatusCheckStrictness, StatusResponse};
 use axolotl_tests::{
     Cluster, FilledChain, Options, cluster::START, filled::client_of, ports::free_port, processes,
@@ -37,7 +37,10 @@ fn lookups(answers: &[Value]) -> anyhow::Result<Vec<(&'static str, Value)>> {
 }
 
 /// Checks that a server runs, and answers each of these calls with an error.
-async fn all_refused(server: &JsonRpc, calls: &[(&'static str, Value)]) -> anyhow::Result<()> {
+async fn all_refused(
+    server: &JsonRpcClient,
+    calls: &[(&'static str, Value)],
+) -> anyhow::Result<()> {
     for (method, params) in calls {
         let answer = server.call(method, params.clone()).await;
         ensure!(answer.is_err(), "{method} {params}: {answer:?}");

@@ -3,7 +3,7 @@
 use std::{fs, time::Duration};
 
 use anyhow::{Context, ensure};
-use axolotl_client::{accounts::Account, json_rpc::JsonRpc, registry::url_of};
+use axolotl_client::{accounts::SigningAccount, json_rpc::JsonRpcClient, registry::rpc_url_of};
 use axolotl_common::{
     Height,
     registry_api::{
@@ -42,7 +42,7 @@ enum Runtime {
 
 pub(super) struct Site {
     runtime: Runtime,
-    pub(super) gateway: JsonRpc,
+    pub(super) gateway: JsonRpcClient,
     pub(super) history: OldHistory,
     _backup: TempDir,
 }
@@ -101,11 +101,11 @@ impl Site {
 
     async fn with_history(
         runtime: Runtime,
-        gateway: JsonRpc,
+        gateway: JsonRpcClient,
         backup: TempDir,
     ) -> anyhow::Result<Self> {
         Ok(Self {
-            history: OldHistory::write(&gateway, &Account::dev(0), BLOCKS).await?,
+            history: OldHistory::write(&gateway, &SigningAccount::dev(0), BLOCKS).await?,
             runtime,
             gateway,
             _backup: backup,
@@ -137,11 +137,11 @@ impl Site {
             .collect())
     }
 
-    pub(super) async fn voters(&self) -> anyhow::Result<Vec<JsonRpc>> {
+    pub(super) async fn voters(&self) -> anyhow::Result<Vec<JsonRpcClient>> {
         let nodes = self.voting().await?;
         nodes
             .iter()
-            .map(|node| JsonRpc::new(url_of(node), CALL))
+            .map(|node| JsonRpcClient::new(rpc_url_of(node), CALL))
             .collect()
     }
 

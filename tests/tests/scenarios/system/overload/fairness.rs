@@ -11,8 +11,8 @@ use alloy_consensus::TxEip1559;
 use alloy_primitives::{Address, U256};
 use anyhow::{Context, bail, ensure};
 use axolotl_client::{
-    accounts::{Account, Fees},
-    json_rpc::{JsonRpc, RpcError},
+    accounts::{Eip1559Fees, SigningAccount},
+    json_rpc::{JsonRpcClient, RpcError},
 };
 use axolotl_common::limits::TRANSACTION_GAS_CAP;
 use axolotl_tests::{
@@ -24,7 +24,10 @@ use serde_json::{Value, json};
 
 use super::DEADLINE;
 
-const FREE: Fees = Fees { max_fee: 0, tip: 0 };
+const FREE: Eip1559Fees = Eip1559Fees {
+    max_fee_per_gas: 0,
+    max_priority_fee_per_gas: 0,
+};
 const OTHER_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 2));
 const SEND: &str = "eth_sendRawTransaction";
 const BATCH: usize = 200;
@@ -50,13 +53,13 @@ fn heavy_row() -> anyhow::Result<Row> {
 
 /// Sends batches of `call` for ever, each from `accounts` in turn, or with a new account for each transaction if there are none.
 async fn flood(
-    target: &JsonRpc,
+    target: &JsonRpcClient,
     call: &TxEip1559,
-    accounts: &[Account],
+    accounts: &[SigningAccount],
     refused: &AtomicUsize,
 ) -> anyhow::Result<()> {
     let chain_id = target.chain_id().await?;
-    let signed = |account: &Account, nonce| {
+    let signed = |account: &SigningAccount, nonce| {
         let call = TxEip1559 {
             chain_id,
             nonce,
@@ -69,7 +72,7 @@ async fn flood(
         let sender = turn % accounts.len().max(1);
         let sign = |step| match accounts.get(sender) {
             Some(account) => signed(account, nonces[sender] + step),
-            None => signed(&Account::random(), 0),
+            None => signed(&SigningAccount::random(), 0),
         };
         let calls: Vec<Value> = (0..BATCH as u64).map(sign).collect();
         let answers = target.batch(SEND, &calls).await?;
@@ -89,12 +92,12 @@ fn is_full(answer: &Result<Value, RpcError>) -> bool {
 }
 
 /// Sends a hundred transfers from another address while the flood is refused. Returns their sender.
-async fn newcomer(url: &str, refused: &AtomicUsize) -> anyhow::Result<Account> {
+async fn newcomer(url: &str, refused: &AtomicUsize) -> anyhow::Result<SigningAccount> {
     let http = axolotl_service::http_client::builder()
         .no_proxy()
         .local_address(OTHER_ADDRESS);
-    let target = JsonRpc::over(http.build()?, url)?;
-    let (account, chain_id) = (Account::random(), target.chain_id().await?);
+    let target = JsonRpcClient::with_http_client(http.build()?, url)?;
+    let (account, chain_id) = (SigningAccount::random(), target.chain_id().await?);
     for tens in 0..10 {
         let before = refused.load(Relaxed);
         wait::until("the flood to be refused", DEADLINE, async || {
@@ -128,9 +131,9 @@ pub(crate) async fn start_free_chain() -> anyhow::Result<Cluster> {
 pub(crate) async fn others_get_in_at(
     url: &str,
     call: &TxEip1559,
-    accounts: &[Account],
+    accounts: &[SigningAccount],
 ) -> anyhow::Result<()> {
-    let target = JsonRpc::new(url, DEADLINE)?;
+    let target = JsonRpcClient::new(url, DEADLINE)?;
     let refused = AtomicUsize::new(0);
     let account = tokio::select! {
         ended = flood(&target, call, accounts, &refused) => bail!("the flood ended: {ended:?}"),
@@ -147,7 +150,7 @@ pub(crate) async fn others_get_in_at(
 
 async fn others_get_in(
     call: TxEip1559,
-    accounts: &[Account],
+    accounts: &[SigningAccount],
     through_gateway: bool,
 ) -> anyhow::Result<()> {
     let mut cluster = start_free_chain().await?;
@@ -162,17 +165,25 @@ async fn others_get_in(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_accounts_at_the_gateway_shut_out_no_other_address() -> anyhow::Result<()> {
-    others_get_in(spin(), &[Account::random(), Account::random()], true).await
+async fn a_flood_from_two_accounts_at_the_gateway_does_not_block_other_clients()
+-> anyhow::Result<()> {
+    others_get_in(
+        spin(),
+        &[SigningAccount::random(), SigningAccount::random()],
+        true,
+    )
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn countless_accounts_at_a_node_shut_out_no_other_address() -> anyhow::Result<()> {
+async fn a_flood_from_ever_new_accounts_at_a_node_does_not_block_other_clients()
+-> anyhow::Result<()> {
     others_get_in(spin(), &[], false).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn heavy_transactions_shut_out_no_other_address() -> anyhow::Result<()> {
+async fn a_flood_of_slow_to_execute_transactions_does_not_block_other_clients() -> anyhow::Result<()>
+{
     let row = heavy_row()?;
     let call = TxEip1559 {
         gas_limit: row.gas,
@@ -180,5 +191,10 @@ async fn heavy_transactions_shut_out_no_other_address() -> anyhow::Result<()> {
         input: row.input.into(),
         ..TxEip1559::default()
     };
-    others_get_in(call, &[Account::random(), Account::random()], true).await
+    others_get_in(
+        call,
+        &[SigningAccount::random(), SigningAccount::random()],
+        true,
+    )
+    .await
 }

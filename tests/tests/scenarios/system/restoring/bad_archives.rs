@@ -56,7 +56,8 @@ pub(super) fn heights_of(segment: &Path) -> Option<RangeInclusive<u64>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_missing_cut_or_altered_segment_leaves_the_last_good_height() -> anyhow::Result<()> {
+async fn an_archive_with_a_missing_truncated_or_altered_segment_restores_to_the_last_good_height()
+-> anyhow::Result<()> {
     let shell = Shell::new()?;
     let gateway = shell.up(TO_DIRECTORY, "--nodes 1").await?;
     // Each is in another object.

@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
-use axolotl_client::accounts::Account;
+use axolotl_client::accounts::SigningAccount;
 use axolotl_common::Height;
 use axolotl_tests::{
     Dice,
@@ -177,7 +177,7 @@ async fn every_archived_block_is_restored_despite_faults_and_expiring_keys() -> 
         })
         .await?;
     }
-    let newer = OldHistory::write(&gateway, &Account::dev(4), 5).await?;
+    let newer = OldHistory::write(&gateway, &SigningAccount::dev(4), 5).await?;
     let last = shell.archived(newer.last).await?;
     wait::until("the status to vouch for all", COMMAND, async || {
         let archive = shell.status().await?.backup_archive.context("no archive")?;
@@ -254,7 +254,8 @@ async fn packs_in_cold_storage_are_named_and_served_soon_after_they_return() -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn checksums_are_sent_where_they_are_taken_and_refusals_are_quoted() -> anyhow::Result<()> {
+async fn uploads_work_whether_s3_requires_or_rejects_checksums_and_s3_errors_are_quoted()
+-> anyhow::Result<()> {
     let (s3, shell) = (S3Server::start().await?, Shell::new()?);
     fs::write(shell.path("s3.env"), s3.credentials())?;
     let proxy = Proxy::start(&s3).await?;
@@ -289,7 +290,7 @@ async fn checksums_are_sent_where_they_are_taken_and_refusals_are_quoted() -> an
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_base_outlasts_an_outage_at_which_its_node_would_close_an_unread_stream()
+async fn a_snapshot_upload_survives_an_s3_outage_longer_than_the_nodes_stream_timeout()
 -> anyhow::Result<()> {
     const OUTAGE: Duration = Duration::from_secs(35);
     let (s3, shell) = (S3Server::start().await?, Shell::new()?);

@@ -8,7 +8,7 @@ mod timelines;
 use std::{fs, path::PathBuf};
 
 use anyhow::{Context, ensure};
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_common::registry_api::{RuntimeInfo, StatusResponse};
 use axolotl_tests::{
     Acknowledged, checks,
@@ -29,7 +29,7 @@ use super::{
 /// A chain, and the receipts that its client has.
 struct Site {
     shell: Shell,
-    gateway: JsonRpc,
+    gateway: JsonRpcClient,
     validators: usize,
     receipts: Vec<Acknowledged>,
 }
@@ -174,7 +174,8 @@ fn advice(status: &StatusResponse) -> Option<&str> {
 }
 
 #[tokio::test]
-async fn blocks_that_are_damaged_in_different_places_are_joined() -> anyhow::Result<()> {
+async fn validators_that_each_have_a_different_corrupt_block_repair_it_from_their_peers()
+-> anyhow::Result<()> {
     let site = Site::start(4, "").await?;
     site.cut_power().await?;
     for node in 1..=4 {
@@ -191,8 +192,8 @@ async fn blocks_that_are_damaged_in_different_places_are_joined() -> anyhow::Res
 }
 
 #[tokio::test]
-async fn a_block_that_all_have_lost_is_reported_and_later_ones_are_repaired() -> anyhow::Result<()>
-{
+async fn a_block_corrupt_on_every_node_is_reported_and_later_corrupt_blocks_are_still_repaired()
+-> anyhow::Result<()> {
     let site = Site::start(4, "").await?;
     site.shell.run("down").await?;
     for (node, receipt) in [(1, 2), (2, 2), (3, 2), (4, 2), (1, 6)] {
@@ -221,7 +222,8 @@ async fn a_block_that_all_have_lost_is_reported_and_later_ones_are_repaired() ->
 }
 
 #[tokio::test]
-async fn damaged_votes_of_decided_heights_cost_nothing() -> anyhow::Result<()> {
+async fn corrupt_logged_votes_for_already_final_blocks_do_not_prevent_a_normal_start()
+-> anyhow::Result<()> {
     let site = Site::start(4, "").await?;
     site.cut_power().await?;
     for node in 1..=3 {
@@ -235,7 +237,8 @@ async fn damaged_votes_of_decided_heights_cost_nothing() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn consensus_logs_that_all_lost_their_tails_clear_each_other() -> anyhow::Result<()> {
+async fn the_chain_resumes_after_every_validator_loses_the_end_of_its_consensus_log()
+-> anyhow::Result<()> {
     let site = Site::start(4, "").await?;
     site.cut_power().await?;
     (1..=4).try_for_each(|node| lose_tail(&segment(&site.data(node), "consensus"), 8 << 10))?;
@@ -244,7 +247,8 @@ async fn consensus_logs_that_all_lost_their_tails_clear_each_other() -> anyhow::
 }
 
 #[tokio::test]
-async fn a_deleted_log_is_not_forgotten_by_a_restart() -> anyhow::Result<()> {
+async fn a_sole_validator_whose_consensus_log_was_deleted_refuses_every_start_until_restored()
+-> anyhow::Result<()> {
     let site = Site::start(1, "").await?;
     site.cut_power().await?;
     fs::remove_file(segment(&site.data(1), "consensus"))?;
@@ -259,7 +263,8 @@ async fn a_deleted_log_is_not_forgotten_by_a_restart() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn survivors_from_a_snapshot_wait_for_consent() -> anyhow::Result<()> {
+async fn recovery_from_validators_reverted_to_a_disk_snapshot_needs_consent_to_data_loss()
+-> anyhow::Result<()> {
     let mut site = Site::start(4, "").await?;
     site.certified().await?;
     let pids = site
@@ -318,17 +323,20 @@ async fn restores_beside_old_copies(has_key: bool) -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn restore_starts_no_quorum_of_old_copies() -> anyhow::Result<()> {
+async fn restore_continues_from_the_one_current_disk_rather_than_a_quorum_of_outdated_disks()
+-> anyhow::Result<()> {
     restores_beside_old_copies(true).await
 }
 
 #[tokio::test]
-async fn restore_reads_a_disk_without_its_key() -> anyhow::Result<()> {
+async fn restore_uses_the_blocks_on_the_newest_disk_even_if_its_node_key_is_missing()
+-> anyhow::Result<()> {
     restores_beside_old_copies(false).await
 }
 
 #[tokio::test]
-async fn a_reverted_machine_does_not_sign_against_its_archive() -> anyhow::Result<()> {
+async fn a_deployment_reverted_to_a_state_behind_its_backup_archive_refuses_to_start_until_restored()
+-> anyhow::Result<()> {
     let mut site = Site::start(4, TO_DIRECTORY).await?;
     // Too few of the snapshot's validators sign the last block to halt the others.
     for node in 1..=3 {
@@ -350,7 +358,8 @@ async fn a_reverted_machine_does_not_sign_against_its_archive() -> anyhow::Resul
 }
 
 #[tokio::test]
-async fn a_store_that_lost_a_write_waits_for_an_operator() -> anyhow::Result<()> {
+async fn a_registry_whose_database_lost_a_write_blocks_healing_until_an_operator_takeover()
+-> anyhow::Result<()> {
     let mut site = Site::start(4, "").await?;
     site.shell.run("nodes drain node2").await?;
     site.transfer(1, 0).await?;
@@ -379,7 +388,8 @@ async fn a_store_that_lost_a_write_waits_for_an_operator() -> anyhow::Result<()>
 
 /// Their successors must run beside them, above `MAX_NODES`.
 #[tokio::test]
-async fn six_old_copies_of_seven_are_replaced() -> anyhow::Result<()> {
+async fn restore_replaces_six_of_seven_validators_whose_disks_were_reverted_to_an_older_state()
+-> anyhow::Result<()> {
     let site = Site::start(7, "").await?;
     site.certified().await?;
     site.cut_power().await?;

@@ -4,7 +4,7 @@ use std::{fs, net::TcpListener};
 
 use alloy_primitives::{Bytes, TxKind};
 use anyhow::ensure;
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_tests::{
     Dice,
     application::Application,
@@ -21,7 +21,7 @@ const BALLAST_BYTES: u64 = 9 << 20;
 const CALL_DATA_BYTES: u64 = 120 << 10;
 
 /// Fills blocks with call data that does not compress.
-pub(super) async fn add_ballast(gateway: &JsonRpc) -> anyhow::Result<()> {
+pub(super) async fn add_ballast(gateway: &JsonRpcClient) -> anyhow::Result<()> {
     let (app, mut dice) = (Application::funded(gateway).await?, Dice::new("ballast"));
     for _ in 0..BALLAST_BYTES.div_ceil(CALL_DATA_BYTES) {
         let words = (0..CALL_DATA_BYTES / 8).map(|_| dice.below(u64::MAX));
@@ -54,7 +54,8 @@ pub(super) async fn write_heavy_template(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pack_of_several_parts_is_read_back_with_the_right_secrets_only() -> anyhow::Result<()> {
+async fn a_multipart_s3_backup_is_restored_only_with_the_right_password_and_credentials()
+-> anyhow::Result<()> {
     let (s3, shell) = (S3Server::start().await?, Shell::new()?);
     fs::write(shell.path("s3.env"), s3.credentials())?;
     fs::write(

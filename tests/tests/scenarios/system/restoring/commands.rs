@@ -85,19 +85,21 @@ async fn first_seed() -> anyhow::Result<()> {
 
 /// Takes a scheduled backup while a chain without its first blocks is being restored.
 #[tokio::test]
-async fn second_seed() -> anyhow::Result<()> {
+async fn invariants_hold_when_a_scheduled_backup_runs_while_a_chain_without_early_blocks_is_restored()
+-> anyhow::Result<()> {
     search(1_618).await
 }
 
 /// Disowns the timeline of a site that runs, and then restores a single backup beside the archive.
 #[tokio::test]
-async fn third_seed() -> anyhow::Result<()> {
+async fn invariants_hold_when_the_running_chain_branch_is_disowned_and_a_single_backup_is_restored()
+-> anyhow::Result<()> {
     search(130).await
 }
 
 /// Boots a revoked validator from a snapshot.
 #[tokio::test]
-async fn fourth_seed() -> anyhow::Result<()> {
+async fn invariants_hold_when_a_revoked_validator_boots_from_a_snapshot() -> anyhow::Result<()> {
     search(9).await
 }
 

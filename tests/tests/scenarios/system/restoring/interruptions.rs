@@ -32,7 +32,7 @@ async fn planned(shell: &Shell) -> anyhow::Result<Child> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_gap_is_filled_and_neither_a_growing_archive_nor_a_killed_restore_starts_a_chain()
+async fn archive_gaps_are_refilled_and_a_restore_starts_no_chain_if_killed_or_the_archive_still_grows()
 -> anyhow::Result<()> {
     let shell = Shell::new()?;
     let gateway = shell.up("EMPTY_BLOCK_INTERVAL=15s", "--nodes 1").await?;

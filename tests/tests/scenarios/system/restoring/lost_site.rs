@@ -4,7 +4,7 @@ use std::{fs, slice};
 
 use alloy_primitives::{TxKind, hex};
 use anyhow::{Context, ensure};
-use axolotl_client::{accounts::Account, http::http_client, json_rpc::JsonRpc};
+use axolotl_client::{accounts::SigningAccount, http::http_client, json_rpc::JsonRpcClient};
 use axolotl_common::registry_api::{NodeStatus, Role};
 use axolotl_tests::{
     Load,
@@ -33,17 +33,17 @@ const SETTINGS: &str = "BACKUP_PASSWORD_FILE=secrets/pass BACKUP_CREDENTIALS_FIL
 /// Code that emits a log with one topic.
 const EMITS: &[u8] = &hex!("60075f5fa1");
 
-fn with_token(url: &str, token: &str) -> anyhow::Result<JsonRpc> {
+fn with_token(url: &str, token: &str) -> anyhow::Result<JsonRpcClient> {
     let mut headers = HeaderMap::new();
     headers.insert(AUTHORIZATION, format!("Bearer {token}").parse()?);
     let http = axolotl_service::http_client::builder()
         .no_proxy()
         .timeout(CALL);
-    JsonRpc::over(http.default_headers(headers).build()?, url)
+    JsonRpcClient::with_http_client(http.default_headers(headers).build()?, url)
 }
 
 /// Starts a chain whose secrets are in `secrets`. The operator has copies of those that open the archive.
-async fn start_protected(shell: &Shell, s3: &S3Server) -> anyhow::Result<JsonRpc> {
+async fn start_protected(shell: &Shell, s3: &S3Server) -> anyhow::Result<JsonRpcClient> {
     let secrets = shell.path("secrets");
     fs::create_dir(&secrets)?;
     fs::write(secrets.join("node"), NODE_TOKEN)?;
@@ -76,7 +76,7 @@ async fn spare(shell: &Shell) -> anyhow::Result<NodeStatus> {
 /// Checks the tokens of gateway and nodes, and the nodes' history settings.
 async fn check_settings(
     shell: &Shell,
-    gateway: &JsonRpc,
+    gateway: &JsonRpcClient,
     nodes: &[NodeStatus],
 ) -> anyhow::Result<()> {
     let (http, running) = (http_client(CALL)?, shell.0.node_processes());
@@ -203,7 +203,7 @@ async fn a_site_lost_under_load_returns_from_its_bucket_with_its_settings() -> a
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restore_waits_for_the_offline_keys() -> anyhow::Result<()> {
     let shell = Shell::new()?;
-    let funded = Account::dev(9).address();
+    let funded = SigningAccount::dev(9).address();
     let mut template =
         format!("genesis template --chain-id 4242 --out chain.json --fund {funded}=9ether");
     for key in ["1.key", "2.key", "3.key"] {

@@ -64,7 +64,8 @@ async fn check_restores(shell: &Shell, flags: &str, held: &[Value]) -> anyhow::R
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_observers_blocks_are_kept_unless_their_timeline_was_abandoned() -> anyhow::Result<()> {
+async fn restore_keeps_blocks_that_only_an_observer_has_unless_they_are_on_an_abandoned_branch()
+-> anyhow::Result<()> {
     let shell = Shell::new()?;
     let gateway = shell
         .up(&format!("{TO_DIRECTORY} MIN_OBSERVERS=1"), "--nodes 1")

@@ -3,7 +3,7 @@
 use std::{fs, path::PathBuf, process::Stdio};
 
 use anyhow::{Context, ensure};
-use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
+use axolotl_client::{accounts::SigningAccount, json_rpc::JsonRpcClient};
 use axolotl_tests::{
     Dice,
     cluster::START,
@@ -29,8 +29,8 @@ use crate::system::tmpfs::Tmpfs;
 const BLOCKS: u64 = 20;
 const VERIFY: &str = "backup verify archive --password-file pass";
 
-pub(super) async fn write_history(node: &JsonRpc) -> anyhow::Result<OldHistory> {
-    OldHistory::write(node, &Account::dev(3), BLOCKS).await
+pub(super) async fn write_history(node: &JsonRpcClient) -> anyhow::Result<OldHistory> {
+    OldHistory::write(node, &SigningAccount::dev(3), BLOCKS).await
 }
 
 /// Returns the files below a directory of the archive that hold a block.
@@ -64,7 +64,7 @@ pub(super) async fn packed(shell: &Shell, last: u64) -> anyhow::Result<()> {
 pub(super) async fn interrupt(
     shell: &Shell,
     restore: &str,
-    gateway: &JsonRpc,
+    gateway: &JsonRpcClient,
 ) -> anyhow::Result<()> {
     let mut command = shell.command(&format!("BACKFILL_RATE=2 {restore} {CONSENTS}"))?;
     let mut child = command.stderr(Stdio::piped()).spawn()?;
@@ -220,7 +220,8 @@ async fn a_repeated_restore_finishes_the_history_of_a_single_backup() -> anyhow:
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_archive_of_an_old_chain_gets_its_history_and_unpacks_it() -> anyhow::Result<()> {
+async fn an_archive_started_for_an_existing_chain_stores_and_restores_the_earlier_blocks_too()
+-> anyhow::Result<()> {
     let shell = Shell::new()?;
     let history = write_history(&shell.up("", "--nodes 1").await?).await?;
     shell.run("down").await?;
@@ -254,7 +255,8 @@ async fn a_new_archive_of_an_old_chain_gets_its_history_and_unpacks_it() -> anyh
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn start_over_works_among_leftovers_and_fails_among_old_objects() -> anyhow::Result<()> {
+async fn backup_start_over_accepts_leftovers_in_an_emptied_archive_but_refuses_an_old_archives_objects()
+-> anyhow::Result<()> {
     let shell = Shell::new()?;
     let gateway = shell.up(TO_DIRECTORY, "--nodes 1").await?;
     for _ in 0..2 {
@@ -281,7 +283,8 @@ async fn start_over_works_among_leftovers_and_fails_among_old_objects() -> anyho
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keep_makes_room_for_a_single_backup_and_weak_secrets_are_named() -> anyhow::Result<()> {
+async fn the_keep_flag_frees_a_full_backup_disk_and_unusable_passwords_or_credentials_are_reported()
+-> anyhow::Result<()> {
     let shell = Shell::new()?;
     let disk = Tmpfs::mount(shell.path("backups"), "1m")?;
     load::transact(&shell.up("", "--nodes 1").await?, 0, START).await?;

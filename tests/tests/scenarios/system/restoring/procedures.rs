@@ -38,7 +38,8 @@ async fn crash(shell: &Shell, validators: &[NodeStatus]) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_loss_gets_the_procedure_that_loses_least() -> anyhow::Result<()> {
+async fn restore_picks_the_least_lossy_procedure_for_each_loss_of_validators_and_registry()
+-> anyhow::Result<()> {
     let shell = Shell::new()?;
     let gateway = shell.up(TO_DIRECTORY, "--nodes 4").await?;
     let mut kept = vec![shell.archive_transfer(&gateway).await?];

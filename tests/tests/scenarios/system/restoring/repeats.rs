@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::{Context, ensure};
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_tests::{Acknowledged, checks, cluster::START, files::copy_tree, load};
 use serde_json::Value;
 
@@ -18,11 +18,11 @@ use super::{
 const QUICK_BLOCKS: &str = "EMPTY_BLOCK_INTERVAL=1s";
 const RESTORE_SINGLE: &str = "restore backups --password-file pass";
 
-async fn check_served(gateway: &JsonRpc, transfers: &[Acknowledged]) -> anyhow::Result<()> {
+async fn check_served(gateway: &JsonRpcClient, transfers: &[Acknowledged]) -> anyhow::Result<()> {
     checks::all_present(std::slice::from_ref(gateway), transfers).await
 }
 
-async fn check_gone(gateway: &JsonRpc, transfer: &Acknowledged) -> anyhow::Result<()> {
+async fn check_gone(gateway: &JsonRpcClient, transfer: &Acknowledged) -> anyhow::Result<()> {
     let hash = serde_json::json!([transfer.hash]);
     let receipt = gateway.call("eth_getTransactionReceipt", hash).await?;
     ensure!(receipt.is_null(), "{receipt}");
@@ -41,8 +41,8 @@ async fn timelines(shell: &Shell) -> anyhow::Result<Vec<Value>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_repeated_restore_keeps_new_receipts_until_their_timeline_is_named() -> anyhow::Result<()>
-{
+async fn a_repeated_restore_discards_newer_transactions_only_if_given_an_explicit_timeline_flag()
+-> anyhow::Result<()> {
     let shell = Shell::new()?;
     let settings = format!("{TO_DIRECTORY} {QUICK_BLOCKS} BACKUP_EVERY=3s");
     let gateway = shell.up(&settings, "--nodes 1").await?;
@@ -84,7 +84,8 @@ async fn a_repeated_restore_keeps_new_receipts_until_their_timeline_is_named() -
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restart_for_other_machines_is_made_once() -> anyhow::Result<()> {
+async fn repeating_a_restore_with_no_start_signs_no_second_chain_restart_without_explicit_consent()
+-> anyhow::Result<()> {
     let shell = Shell::new()?;
     let gateway = shell.up(QUICK_BLOCKS, "--nodes 1").await?;
     load::transact(&gateway, 0, START).await?;
@@ -112,7 +113,8 @@ async fn a_restart_for_other_machines_is_made_once() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn after_five_restores_the_first_timeline_and_the_last_restore() -> anyhow::Result<()> {
+async fn after_five_restores_both_the_original_and_the_newest_chain_branch_can_be_restored()
+-> anyhow::Result<()> {
     let shell = Shell::new()?;
     let settings = format!("{TO_DIRECTORY} {QUICK_BLOCKS}");
     let gateway = shell.up(&settings, "--nodes 1").await?;
@@ -145,7 +147,8 @@ async fn after_five_restores_the_first_timeline_and_the_last_restore() -> anyhow
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn heights_without_a_free_epoch_are_marked_and_can_be_exported() -> anyhow::Result<()> {
+async fn archived_heights_with_no_epoch_number_left_for_a_restart_are_flagged_and_can_be_exported()
+-> anyhow::Result<()> {
     let shell = Shell::new()?;
     let gateway = shell
         .up(&format!("{TO_DIRECTORY} {QUICK_BLOCKS}"), "--nodes 1")
@@ -221,7 +224,7 @@ async fn heights_without_a_free_epoch_are_marked_and_can_be_exported() -> anyhow
 }
 
 /// Starts a chain with an archive, takes a single backup, and loses the site.
-async fn lose_site_with_both_backups(shell: &Shell) -> anyhow::Result<JsonRpc> {
+async fn lose_site_with_both_backups(shell: &Shell) -> anyhow::Result<JsonRpcClient> {
     let settings = format!("{TO_DIRECTORY} {QUICK_BLOCKS}");
     let gateway = shell.up(&settings, "--nodes 1").await?;
     shell.archive_transfer(&gateway).await?;
@@ -239,7 +242,8 @@ async fn restore_and_then_archive(shell: &Shell, archive: &str) -> anyhow::Resul
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn restores_of_one_backup_never_share_a_number_in_the_archive() -> anyhow::Result<()> {
+async fn two_restores_of_one_backup_are_never_archived_under_the_same_epoch_number()
+-> anyhow::Result<()> {
     let shell = Shell::new()?;
     let gateway = lose_site_with_both_backups(&shell).await?;
     let archiving = format!("BACKUP_PASSWORD_FILE=pass {TO_DIRECTORY}");
@@ -287,7 +291,8 @@ async fn restores_of_one_backup_never_share_a_number_in_the_archive() -> anyhow:
 
 /// Release 0.6 could leave such an archive.
 #[tokio::test(flavor = "multi_thread")]
-async fn both_timelines_with_one_number_restore() -> anyhow::Result<()> {
+async fn two_archived_chain_branches_with_the_same_epoch_number_can_each_be_restored()
+-> anyhow::Result<()> {
     let shell = Shell::new()?;
     let gateway = lose_site_with_both_backups(&shell).await?;
     copy_tree(&shell.path("archive"), &shell.path("twin"))?;

@@ -16,8 +16,8 @@ const SERVICE_USER: u32 = 65_534;
 const WRAPPER: &str = "umask 077; exec strace -qq -f -o calls -e trace=linkat -e inject=linkat:error=EOPNOTSUPP \"$@\"";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn root_starts_an_archive_without_hard_links_for_the_owner_of_the_share() -> anyhow::Result<()>
-{
+async fn an_archiver_run_as_root_on_a_share_without_hard_links_gives_its_files_to_the_shares_owner()
+-> anyhow::Result<()> {
     let shell = Shell::new()?;
     let share = shell.path("share");
     fs::create_dir(&share)?;

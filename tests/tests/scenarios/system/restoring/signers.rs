@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::{Context, ensure};
-use axolotl_client::accounts::Account;
+use axolotl_client::accounts::SigningAccount;
 use axolotl_tests::{binaries, cluster::START, document, load, wait};
 use serde_json::{Value, json};
 use tokio::{process::Command, time::timeout};
@@ -44,7 +44,7 @@ async fn create_keys(shell: &Shell) -> anyhow::Result<String> {
 }
 
 async fn write_template(shell: &Shell, offline: &str) -> anyhow::Result<()> {
-    let funded = Account::dev(9).address();
+    let funded = SigningAccount::dev(9).address();
     let line = format!(
         "genesis template --chain-id 4242 --out chain.json --fund {funded}=9ether --offline-key {offline}"
     );
@@ -177,7 +177,8 @@ async fn keys_stay_in_an_hsm_from_the_genesis_to_a_restore() -> anyhow::Result<(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_appointed_key_restarts_a_chain_without_a_backup() -> anyhow::Result<()> {
+async fn a_new_authority_key_approved_by_offline_keys_restarts_a_chain_that_has_no_backup()
+-> anyhow::Result<()> {
     const HOLDER: &str = "--key offline.key";
     let shell = Shell::new()?;
     let offline = shell.json("authority new-key offline.key").await?;

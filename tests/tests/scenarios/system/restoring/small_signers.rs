@@ -3,7 +3,7 @@
 use std::{fs, os::unix::fs::PermissionsExt};
 
 use anyhow::{Context, ensure};
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_common::{
     membership::RecordKind,
     registry_api::{MembershipResponse, NodeStatus},
@@ -72,7 +72,11 @@ async fn lose_quorum(shell: &Shell, lost: usize, count: usize) -> anyhow::Result
 }
 
 /// Loses the site and restores it, replaces a validator there, and proves a new transfer from the genesis.
-async fn restore_and_prove(shell: &Shell, gateway: &JsonRpc, count: usize) -> anyhow::Result<()> {
+async fn restore_and_prove(
+    shell: &Shell,
+    gateway: &JsonRpcClient,
+    count: usize,
+) -> anyhow::Result<()> {
     shell.archive_transfer(gateway).await?;
     lose_site(shell).await?;
     shell
@@ -116,7 +120,8 @@ async fn a_large_chain_recovers_and_is_restored_with_a_signer_of_1_kb() -> anyho
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_older_chain_is_warned_of_its_signer_and_adopts_the_short_form() -> anyhow::Result<()> {
+async fn a_chain_with_a_size_limited_signer_gets_a_warning_until_short_signatures_are_enabled()
+-> anyhow::Result<()> {
     let shell = Shell::new()?;
     shell.up(TO_DIRECTORY, "--nodes 4").await?;
     shell.run("down").await?;

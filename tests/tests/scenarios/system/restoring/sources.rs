@@ -3,7 +3,7 @@
 use std::{fs, path::PathBuf};
 
 use anyhow::{Context, ensure};
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_common::registry_api::RuntimeInfo;
 use axolotl_tests::{
     checks,
@@ -48,7 +48,7 @@ async fn disk_without_history(shell: &Shell, name: &str) -> anyhow::Result<()> {
 async fn follow_to(
     shell: &mut Shell,
     name: &str,
-    gateway: &JsonRpc,
+    gateway: &JsonRpcClient,
     last: u64,
 ) -> anyhow::Result<()> {
     let follower = Follower::new(&shell.0, name, &[gateway.url()])?
@@ -60,7 +60,7 @@ async fn follow_to(
 }
 
 /// Starts a chain that makes blocks only for transactions, so that a test knows its heights.
-async fn start(shell: &Shell) -> anyhow::Result<JsonRpc> {
+async fn start(shell: &Shell) -> anyhow::Result<JsonRpcClient> {
     shell.up("EMPTY_BLOCK_INTERVAL=1m", "--nodes 1").await
 }
 
@@ -140,7 +140,8 @@ async fn blocks_that_survive_below_a_gap_fail_the_check() -> anyhow::Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keep_spares_the_backup_that_is_being_restored() -> anyhow::Result<()> {
+async fn backup_retention_does_not_delete_the_backup_that_is_being_restored() -> anyhow::Result<()>
+{
     let shell = Shell::new()?;
     let gateway = start(&shell).await?;
     for _ in 0..3 {
@@ -178,7 +179,8 @@ async fn keep_spares_the_backup_that_is_being_restored() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_site_with_its_registry_needs_no_registry_backup_in_the_archive() -> anyhow::Result<()> {
+async fn restore_needs_no_archived_registry_backup_if_the_registrys_own_data_survives()
+-> anyhow::Result<()> {
     let shell = Shell::new()?;
     let gateway = shell.up(TO_DIRECTORY, "--nodes 1").await?;
     let kept = shell.archive_transfer(&gateway).await?;

@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::ensure;
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_tests::{cluster::START, load, old_history::OldHistory, wait};
 
 use super::{
@@ -19,7 +19,11 @@ async fn older_blocks(shell: &Shell, data: &str) -> anyhow::Result<u64> {
 }
 
 /// Starts the home as it is, and waits for the history.
-async fn returns(shell: &Shell, variables: &str, history: &OldHistory) -> anyhow::Result<JsonRpc> {
+async fn returns(
+    shell: &Shell,
+    variables: &str,
+    history: &OldHistory,
+) -> anyhow::Result<JsonRpcClient> {
     let gateway = shell
         .up(&format!("BACKFILL_RATE=1000 {variables}"), "")
         .await?;
@@ -103,7 +107,8 @@ async fn a_surviving_disk_serves_its_history_after_the_start() -> anyhow::Result
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_restart_is_signed_by_hand_while_the_old_chain_runs() -> anyhow::Result<()> {
+async fn signing_a_chain_restart_manually_is_refused_while_a_node_of_the_old_chain_answers()
+-> anyhow::Result<()> {
     let shell = Shell::new()?;
     let gateway = shell.up(TO_DIRECTORY, "--nodes 1").await?;
     shell.archive_transfer(&gateway).await?;

@@ -11,12 +11,12 @@ use std::{
 
 use alloy_primitives::B256;
 use anyhow::Context;
-use axolotl_files::{At, FileError, remove_if_there};
+use axolotl_files::{At, FileError, remove_if_exists};
 use serde::{Deserialize, Serialize};
 
 use super::{Method, journal, traces};
 use crate::import::{
-    heights::{Ancestry, OldHead},
+    heights::{OldChainAncestry, OldHead},
     old_node::OldNode,
 };
 
@@ -50,19 +50,19 @@ struct Bookmark {
 impl Bookmark {
     fn has_settled_block(&self, node: &OldNode) -> anyhow::Result<bool> {
         self.settled
-            .map_or(Ok(false), |(number, hash)| node.has(number, hash))
+            .map_or(Ok(false), |(number, hash)| node.has_block(number, hash))
     }
 }
 
 /// The directory of a download, locked against other imports.
-pub(super) struct Directory {
+pub(super) struct DownloadDirectory {
     path: PathBuf,
     /// `None` unless the files belong to the node's chain.
     bookmark: Option<Bookmark>,
     _lock: File,
 }
 
-impl Directory {
+impl DownloadDirectory {
     /// Opens the directory for the template `out`. If there is none, takes over the directory of a
     /// rehearsal in the same parent directory, or else creates one.
     pub(super) fn open(node: &OldNode, out: &Path) -> anyhow::Result<Self> {
@@ -93,7 +93,7 @@ impl Directory {
     /// Discards what belongs to blocks that the node does not have.
     fn drop_foreign_work(&mut self, node: &OldNode) -> anyhow::Result<()> {
         match &mut self.bookmark {
-            Some(old) if node.has(old.head.number, old.head.hash)? => {}
+            Some(old) if node.has_block(old.head.number, old.head.hash)? => {}
             // A reorganization replaced the head. Trace the blocks above the settled one again.
             Some(old) if old.has_settled_block(node)? => {
                 old.is_done = true;
@@ -133,7 +133,7 @@ impl Directory {
     }
 
     /// Makes the head of `ancestry` the block to download, and discards any other block's values.
-    pub(super) fn set_target(&mut self, ancestry: &Ancestry) -> Result<(), FileError> {
+    pub(super) fn set_target(&mut self, ancestry: &OldChainAncestry) -> Result<(), FileError> {
         if self.interrupted_head() != Some(ancestry.head) {
             self.discard(&[PAGES, VALUES])?;
         }
@@ -158,8 +158,8 @@ impl Directory {
 
     /// Removes the files that each run writes again.
     pub(super) fn remove_temporary_files(&self) -> Result<(), FileError> {
-        remove_if_there(&self.file(TEMPLATE))?;
-        remove_if_there(&self.file(GENESIS)).map(drop)
+        remove_if_exists(&self.file(TEMPLATE))?;
+        remove_if_exists(&self.file(GENESIS)).map(drop)
     }
 
     /// Keeps only the keys, which `method` found, for a later block.
@@ -177,8 +177,8 @@ impl Directory {
     /// Removes the directory. Fails if it holds files that the import did not create, which stay.
     pub(super) fn remove(self) -> Result<(), FileError> {
         self.discard(&[PAGES, KEYS, VALUES])?;
-        remove_if_there(&self.file(REPLAY))?;
-        remove_if_there(&self.file(BOOKMARK))?;
+        remove_if_exists(&self.file(REPLAY))?;
+        remove_if_exists(&self.file(BOOKMARK))?;
         fs::remove_dir(&self.path).at("remove", &self.path)
     }
 }

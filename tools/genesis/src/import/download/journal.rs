@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use axolotl_files::{At, FileError, read_if_there, remove_if_there, write_atomic};
+use axolotl_files::{At, FileError, read_if_exists, remove_if_exists, write_atomic};
 use serde::{Serialize, de::DeserializeOwned};
 
 /// The time between checkpoints, which is the most work that a crash loses. Each checkpoint costs
@@ -17,15 +17,15 @@ const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(1);
 /// A checkpoint has a few numbers and hashes.
 const MAX_CHECKPOINT_BYTES: u64 = 4 << 10;
 
-pub(super) struct Journal<C: Serialize> {
+pub(super) struct DownloadJournal<C: Serialize> {
     path: PathBuf,
     file: BufWriter<File>,
     /// Length and cursor at the last commit.
-    committed: Option<(u64, C)>,
+    committed_length_and_cursor: Option<(u64, C)>,
     last_checkpoint_at: Instant,
 }
 
-impl<C: Serialize> Journal<C> {
+impl<C: Serialize> DownloadJournal<C> {
     /// Opens a journal at its checkpoint. Without a usable checkpoint, the journal starts empty.
     pub(super) fn open(path: &Path) -> Result<Self, FileError>
     where
@@ -43,7 +43,7 @@ impl<C: Serialize> Journal<C> {
         let mut journal = Self {
             path: path.to_owned(),
             file: BufWriter::new(file),
-            committed,
+            committed_length_and_cursor: committed,
             last_checkpoint_at: Instant::now(),
         };
         journal.roll_back()?;
@@ -51,11 +51,15 @@ impl<C: Serialize> Journal<C> {
     }
 
     pub(super) fn cursor(&self) -> Option<&C> {
-        self.committed.as_ref().map(|(_, cursor)| cursor)
+        self.committed_length_and_cursor
+            .as_ref()
+            .map(|(_, cursor)| cursor)
     }
 
     pub(super) fn committed_bytes(&self) -> u64 {
-        self.committed.as_ref().map_or(0, |(length, _)| *length)
+        self.committed_length_and_cursor
+            .as_ref()
+            .map_or(0, |(length, _)| *length)
     }
 
     /// Drops what was written since the last commit.
@@ -80,7 +84,7 @@ impl<C: Serialize> Journal<C> {
     pub(super) fn commit(&mut self, cursor: C) -> Result<(), FileError> {
         self.file.flush().at("write", &self.path)?;
         let length = self.file.get_ref().metadata().at("read", &self.path)?.len();
-        self.committed = Some((length, cursor));
+        self.committed_length_and_cursor = Some((length, cursor));
 
         if self.last_checkpoint_at.elapsed() >= CHECKPOINT_INTERVAL {
             self.save_checkpoint()?;
@@ -89,7 +93,7 @@ impl<C: Serialize> Journal<C> {
     }
 
     fn save_checkpoint(&mut self) -> Result<(), FileError> {
-        if let Some(committed) = &self.committed {
+        if let Some(committed) = &self.committed_length_and_cursor {
             self.file.get_ref().sync_data().at("sync", &self.path)?;
             save(&checkpoint_path(&self.path), committed)?;
             self.last_checkpoint_at = Instant::now();
@@ -98,7 +102,7 @@ impl<C: Serialize> Journal<C> {
     }
 }
 
-impl<C: Serialize> Write for Journal<C> {
+impl<C: Serialize> Write for DownloadJournal<C> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.file
             .write(bytes)
@@ -114,7 +118,7 @@ impl<C: Serialize> Write for Journal<C> {
     }
 }
 
-impl<C: Serialize> Drop for Journal<C> {
+impl<C: Serialize> Drop for DownloadJournal<C> {
     fn drop(&mut self) {
         // If this fails, the previous checkpoint is still valid.
         let _ = self.save_checkpoint();
@@ -130,13 +134,13 @@ pub(super) fn has_checkpoint(journal: &Path) -> bool {
 }
 
 pub(super) fn remove(journal: &Path) -> Result<(), FileError> {
-    remove_if_there(&checkpoint_path(journal))?;
-    remove_if_there(journal).map(drop)
+    remove_if_exists(&checkpoint_path(journal))?;
+    remove_if_exists(journal).map(drop)
 }
 
 /// Reads what [`save`] wrote. A damaged file counts as none.
 pub(super) fn load<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, FileError> {
-    let bytes = read_if_there(path, MAX_CHECKPOINT_BYTES)?;
+    let bytes = read_if_exists(path, MAX_CHECKPOINT_BYTES)?;
     Ok(bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
 }
 

@@ -16,14 +16,14 @@ use axolotl_ledger::{
     genesis::read_address,
     permissions::{PERMISSIONS_ADDRESS, REPLACEABLE_SLOT},
 };
-use axolotl_storage::sorter::Sorter;
+use axolotl_storage::sorter::ExternalSorter;
 use indicatif::ProgressBar;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::import::{
-    Input,
-    accounts::{Accounts, Entry},
+    InputFile,
+    accounts::{AccountCollector, OldStateEntry},
     in_file,
     old_node::OldNode,
     own, reader,
@@ -73,16 +73,16 @@ impl Key {
 }
 
 /// Collects keys on disk. They may be added in any order, and more than once.
-pub(super) struct Keys {
-    sorter: Sorter,
+pub(super) struct StateKeyCollector {
+    sorter: ExternalSorter,
     /// Includes duplicates.
     added_count: u64,
 }
 
-impl Keys {
+impl StateKeyCollector {
     pub(super) fn new(scratch: &Path) -> Self {
         Self {
-            sorter: Sorter::new(scratch),
+            sorter: ExternalSorter::new(scratch),
             added_count: 0,
         }
     }
@@ -105,7 +105,7 @@ impl Keys {
     pub(super) fn add_untraced(
         &mut self,
         node: &OldNode,
-        genesis: Option<Input<'_>>,
+        genesis: Option<InputFile<'_>>,
         head: u64,
         scratch: &Path,
         progress: &ProgressBar,
@@ -126,18 +126,18 @@ impl Keys {
         let Some(mut genesis) = genesis else {
             return Ok(Origin::ZERO);
         };
-        let mut accounts = Accounts::new(scratch);
-        let document = reader::genesis(genesis.text(progress), &mut accounts, false)
+        let mut accounts = AccountCollector::new(scratch);
+        let document = reader::read_genesis(genesis.text(progress), &mut accounts, false)
             .map_err(|error| in_file(error, Some(&genesis.name)))?;
         accounts.for_each(|entry| {
             let (address, slot) = match entry {
-                Entry::Account(account) => (account.address, None),
-                Entry::Slot(address, slot, _) => (address, Some(slot)),
+                OldStateEntry::Account(account) => (account.address, None),
+                OldStateEntry::Slot(address, slot, _) => (address, Some(slot)),
             };
             Ok(self.add(Key { address, slot })?)
         })?;
 
-        if own::is_own(&document) {
+        if own::is_axolotl_genesis(&document) {
             self.add_administrators(node)?;
         }
         let document = Value::Object(document);

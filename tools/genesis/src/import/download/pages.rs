@@ -12,12 +12,12 @@ use indicatif::ProgressBar;
 use serde::Deserialize;
 use serde_json::{Value, json, value::RawValue};
 
-use super::{journal::Journal, storage::StorageReader, traces::Untraceable};
+use super::{journal::DownloadJournal, storage::StorageReader, traces::NoWorkingTracer};
 use crate::import::{
-    accounts::StateFault,
-    begin,
+    accounts::StateImportFault,
+    begin_progress_step,
     heights::OldHead,
-    old_node::{OldNode, PageSize, is_unsupported},
+    old_node::{AdaptivePageSize, OldNode, is_unsupported},
 };
 
 const METHOD: &str = "debug_accountRange";
@@ -28,19 +28,19 @@ const PAGE_ACCOUNTS: usize = 256;
 /// parameters and returns no balances.
 #[derive(Debug, thiserror::Error)]
 #[error("the node cannot list its state")]
-pub(super) struct Unsupported;
+pub(super) struct StateListingUnsupported;
 
 /// How a node reads the parameters of `debug_accountRange`. A node refuses the first request in the
 /// other dialect, because the start key is encoded differently.
 #[derive(Clone, Copy)]
-enum Dialect {
+enum AccountRangeDialect {
     /// The key is hexadecimal, and the last flag includes accounts without a preimage.
     Geth,
     /// The key is Base64, and the last flag excludes accounts without a preimage (geth 1.10.3).
     GoQuorum,
 }
 
-impl Dialect {
+impl AccountRangeDialect {
     fn params(self, head: u64, start: B256, accounts: usize, with_storage: bool) -> Value {
         let (start, flag) = match self {
             Self::Geth => (start.to_string(), true),
@@ -74,7 +74,7 @@ impl Page {
         key.filter(|key| *key > start)
             .map(Some)
             .with_context(|| format!("{METHOD}: its `next` is not a later key"))
-            .context(Unsupported)
+            .context(StateListingUnsupported)
     }
 
     /// Writes the page. `storage` reads the slots of the accounts that lack them.
@@ -94,7 +94,7 @@ impl Page {
             let address = name.parse::<Address>().ok();
             let address = address
                 .filter(|address| hash("key").is_none_or(|key| key == keccak256(address)))
-                .ok_or(StateFault::NoPreimage)?;
+                .ok_or(StateImportFault::NoPreimage)?;
             let comma = if index == 0 { "" } else { "," };
             write!(out, r#"{comma}"{address:#x}":{{"#)?;
 
@@ -119,27 +119,27 @@ impl Page {
     }
 }
 
-struct Pager<'a> {
+struct AccountRangePager<'a> {
     node: &'a OldNode,
-    head: u64,
+    head_height: u64,
     /// The dialect that worked last comes first.
-    dialects: [Dialect; 2],
-    page_size: PageSize,
+    dialects_by_preference: [AccountRangeDialect; 2],
+    page_size: AdaptivePageSize,
 }
 
-impl Pager<'_> {
+impl AccountRangePager<'_> {
     /// Fetches a page without storage. Tries the other dialect if the node refuses the request.
     fn fetch_without_storage(&mut self, start: B256) -> anyhow::Result<Page> {
         let fetch = |pager: &mut Self| {
-            let dialect = pager.dialects[0];
-            let head = pager.head;
+            let dialect = pager.dialects_by_preference[0];
+            let head = pager.head_height;
             let params = |accounts| dialect.params(head, start, accounts, false);
             pager.node.page(METHOD, &mut pager.page_size, params)
         };
 
         match fetch(self) {
             Err(error) if is_unsupported(&error) => {
-                self.dialects.reverse();
+                self.dialects_by_preference.reverse();
                 fetch(self).map_err(|other| if is_unsupported(&other) { error } else { other })
             }
             page => page,
@@ -150,12 +150,12 @@ impl Pager<'_> {
     /// case the next attempt asks for fewer accounts.
     fn fetch_with_storage(&mut self, start: B256) -> anyhow::Result<Option<Page>> {
         let accounts = self.page_size.get();
-        let params = self.dialects[0].params(self.head, start, accounts, true);
+        let params = self.dialects_by_preference[0].params(self.head_height, start, accounts, true);
         match self.node.try_large(METHOD, &params) {
             Ok(page) => Ok(Some(page)),
             Err(error) if !error.is_overload() => Err(error).context(METHOD),
             Err(_) if self.page_size.shrink_below(accounts) => Ok(None),
-            Err(error) => Err(error).context(METHOD).context(Unsupported),
+            Err(error) => Err(error).context(METHOD).context(StateListingUnsupported),
         }
     }
 }
@@ -168,29 +168,29 @@ pub(super) fn download(
     path: &Path,
     progress: &ProgressBar,
 ) -> anyhow::Result<()> {
-    let mut journal = Journal::<Option<B256>>::open(path)?;
+    let mut journal = DownloadJournal::<Option<B256>>::open(path)?;
     let mut storage = StorageReader::new(node, head);
-    let mut pager = Pager {
+    let mut pager = AccountRangePager {
         node,
-        head: head.number,
-        dialects: [Dialect::Geth, Dialect::GoQuorum],
-        page_size: PageSize::new(PAGE_ACCOUNTS),
+        head_height: head.number,
+        dialects_by_preference: [AccountRangeDialect::Geth, AccountRangeDialect::GoQuorum],
+        page_size: AdaptivePageSize::new(PAGE_ACCOUNTS),
     };
 
     // Keys are hashes and thus evenly distributed, so their first two bytes measure the progress.
-    begin(progress, "downloading accounts", 1 << 16);
+    begin_progress_step(progress, "downloading accounts", 1 << 16);
     while let Some(start) = journal.cursor().copied().unwrap_or(Some(B256::ZERO)) {
         progress.set_position(u16::from_be_bytes([start[0], start[1]]).into());
         let mut page = match pager.fetch_without_storage(start) {
             Err(error) if start.is_zero() && is_unsupported(&error) => {
-                return Err(error.context(Unsupported));
+                return Err(error.context(StateListingUnsupported));
             }
             page => page?,
         };
 
         match page.write(&mut journal, Some(&mut storage)) {
             // The node cannot serve storage separately, so fetch the page again with its storage.
-            Err(error) if is_unsupported(&error) || error.is::<Untraceable>() => {
+            Err(error) if is_unsupported(&error) || error.is::<NoWorkingTracer>() => {
                 journal.roll_back()?;
                 let Some(page_with_storage) = pager.fetch_with_storage(start)? else {
                     continue;
@@ -202,7 +202,10 @@ pub(super) fn download(
         }
 
         let next = page.next_after(start)?;
-        ensure!(next.is_none() || page.root.is_some(), Unsupported);
+        ensure!(
+            next.is_none() || page.root.is_some(),
+            StateListingUnsupported
+        );
         journal.commit(next)?;
     }
     Ok(())

@@ -11,11 +11,11 @@ use anyhow::{Context, ensure};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{pages::Unsupported, traces};
+use super::{pages::StateListingUnsupported, traces};
 use crate::import::{
-    accounts::StateFault,
+    accounts::StateImportFault,
     heights::OldHead,
-    old_node::{HeadFault, OldNode, PageSize},
+    old_node::{AdaptivePageSize, OldHeadFault, OldNode},
 };
 
 const METHOD: &str = "debug_storageRangeAt";
@@ -45,7 +45,7 @@ type HeadWrites = BTreeMap<Address, BTreeMap<B256, U256>>;
 pub(super) struct StorageReader<'a> {
     node: &'a OldNode,
     head: OldHead,
-    page_size: PageSize,
+    page_size: AdaptivePageSize,
     /// Fetched when the first contract is written.
     head_writes: Option<HeadWrites>,
 }
@@ -55,7 +55,7 @@ impl<'a> StorageReader<'a> {
         Self {
             node,
             head,
-            page_size: PageSize::new(PAGE_SLOTS),
+            page_size: AdaptivePageSize::new(PAGE_SLOTS),
             head_writes: None,
         }
     }
@@ -81,13 +81,16 @@ impl<'a> StorageReader<'a> {
             let params = |slots| json!([self.head.hash, 0, address, start, slots]);
             let range: Range = self.node.page(METHOD, &mut self.page_size, params)?;
             for Slot { key, value } in range.storage.into_values() {
-                let slot = key.ok_or(StateFault::NoPreimage)?;
+                let slot = key.ok_or(StateImportFault::NoPreimage)?;
                 if !written_by_head.contains_key(&slot) {
                     write(slot, value)?;
                 }
             }
             next = range.next_key;
-            ensure!(next.is_none_or(|next| next > start), Unsupported);
+            ensure!(
+                next.is_none_or(|next| next > start),
+                StateListingUnsupported
+            );
         }
         for (slot, value) in written_by_head {
             write(slot, value)?;
@@ -98,7 +101,7 @@ impl<'a> StorageReader<'a> {
 
 fn head_writes(node: &OldNode, head: u64) -> anyhow::Result<HeadWrites> {
     let block = node.blocks(head..=head).next();
-    let keys = traces::of_block(node, block.context(HeadFault::Missing(head))??)?;
+    let keys = traces::of_block(node, block.context(OldHeadFault::Missing(head))??)?;
     let slots = || keys.iter().filter_map(|key| Some((key.address, key.slot?)));
     let params = slots().map(|(address, slot)| json!([address, slot, U64::from(head)]));
 

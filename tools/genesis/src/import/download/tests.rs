@@ -4,12 +4,12 @@ use std::io::Write;
 
 use alloy_eips::eip2935::HISTORY_STORAGE_ADDRESS;
 use alloy_primitives::{U64, U256};
-use axolotl_client::output::Usage;
+use axolotl_client::output::UsageError;
 use serde_json::{Value, json};
 
 use self::support::{GAS_LIMIT, HEAD, Kind, Known, Site, TIME, hash};
 use super::*;
-use crate::import::{fields::SettingFault, heights::HeightFault, tests::old};
+use crate::import::{fields::SettingFault, heights::KeepHeightsFault, tests::old};
 
 const REPLAY: &str = "trace_replayBlockTransactions";
 
@@ -51,7 +51,7 @@ fn assert_continues(site: &Site, mut template: Value, head: u64, hashes: usize) 
 }
 
 #[test]
-fn each_client_gives_the_whole_state() {
+fn the_full_state_is_downloaded_from_geth_goquorum_and_besu() {
     for (kind, known) in [
         (Kind::Geth, Known::All),
         (Kind::Geth, Known::Addresses),
@@ -79,7 +79,7 @@ fn a_short_raft_chain_is_read_without_batches() {
 }
 
 #[test]
-fn each_step_resumes_at_the_same_block() {
+fn a_download_interrupted_at_any_step_resumes_at_the_same_block() {
     for (kind, method, after, journal) in [
         (Kind::Geth, "debug_accountRange", 2, PAGES),
         (Kind::Besu, REPLAY, 25, KEYS),
@@ -149,7 +149,7 @@ fn batches_shrink_to_the_limit_of_the_node() {
 }
 
 #[test]
-fn the_traces_of_a_rehearsal_are_kept_even_if_its_head_is_replaced() {
+fn an_import_reuses_the_traces_of_a_trial_import_even_after_a_reorg() {
     for (replaced_from, traced) in [(u64::MAX, 1), (395, 7)] {
         let site = Site::start(Kind::Besu, Known::Nothing);
         let from = ["--from-rpc", &site.url];
@@ -189,7 +189,7 @@ fn a_former_clique_signer_keeps_its_fees() {
 }
 
 #[test]
-fn a_rehearsal_resumes_unless_its_state_is_pruned() {
+fn an_interrupted_trial_import_resumes_at_its_block_unless_the_node_pruned_that_state() {
     for (oldest_state, head) in [(HEAD, HEAD), (HEAD + 1, HEAD + 128)] {
         let site = Site::start(Kind::Geth, Known::All);
         site.node().fails = Some(("debug_accountRange", 2));
@@ -203,11 +203,11 @@ fn a_rehearsal_resumes_unless_its_state_is_pruned() {
 }
 
 #[test]
-fn only_a_rehearsal_may_miss_a_transaction() {
+fn an_import_is_refused_if_the_old_chain_has_later_transactions_unless_it_is_a_trial() {
     let site = Site::start(Kind::Besu, Known::Nothing);
     assert_refused!(
         site.download(&["--at-block=389", "--chain-id=4242"]),
-        HeadFault::NotFrozen {
+        OldHeadFault::NotFrozen {
             head: 389,
             later: 390
         }
@@ -222,7 +222,7 @@ fn only_a_rehearsal_may_miss_a_transaction() {
     site.node().grows = true;
     assert_refused!(
         site.download(&[]),
-        HeadFault::NotFrozen {
+        OldHeadFault::NotFrozen {
             head: 401,
             later: 402
         }
@@ -246,8 +246,11 @@ fn an_incomplete_state_names_its_cause_and_leaves_nothing() {
     assert!(site.has_only_the_genesis());
 
     site.node().is_archive = false;
-    assert_refused!(site.download(&[]), Untraceable { .. });
-    assert_refused!(site.download(&["--at-block=401"]), HeadFault::Missing(401));
+    assert_refused!(site.download(&[]), NoWorkingTracer { .. });
+    assert_refused!(
+        site.download(&["--at-block=401"]),
+        OldHeadFault::Missing(401)
+    );
     site.genesis["config"]["chainId"] = json!(1);
     assert_refused!(
         site.download(&[]),
@@ -261,7 +264,7 @@ fn an_incomplete_state_names_its_cause_and_leaves_nothing() {
 }
 
 #[test]
-fn a_dump_keeps_the_heights_of_a_node_a_file_or_its_first_line() {
+fn importing_a_dump_continues_the_block_height_given_by_a_node_a_file_or_the_dumps_header() {
     let site = Site::start(Kind::Geth, Known::All);
     // Above 2^32, and the ring of hashes wraps around.
     let head = 8191 * 1_000_000 + 9;
@@ -282,16 +285,16 @@ fn a_dump_keeps_the_heights_of_a_node_a_file_or_its_first_line() {
     );
     assert_continues(&site, with(&file).unwrap(), head, 256);
     let with_array = |blocks: &[Value]| with(&site.save("blocks.json", &json!(blocks).to_string()));
-    assert_refused!(with_array(&blocks[1..]), HeightFault::Missing(_));
-    assert_refused!(with_array(&[]), HeightFault::NoBlocks(_));
+    assert_refused!(with_array(&blocks[1..]), KeepHeightsFault::Missing(_));
+    assert_refused!(with_array(&[]), KeepHeightsFault::NoBlocks(_));
     blocks[255]["stateRoot"] = json!(hash(0));
-    assert_refused!(with_array(&blocks), StateFault::OtherBlock { .. });
+    assert_refused!(with_array(&blocks), StateImportFault::OtherBlock { .. });
     blocks[9]["hash"] = json!(hash(0));
-    assert_refused!(with_array(&blocks), HeightFault::Unlinked(_));
+    assert_refused!(with_array(&blocks), KeepHeightsFault::Unlinked(_));
 
     let own = ["--state", &dump, "--keep-heights", "--at-block=1"];
-    assert_refused!(site.import(&own[2..]), Usage(_));
-    assert_refused!(site.import(&own[..3]), HeightFault::Unnamed);
+    assert_refused!(site.import(&own[2..]), UsageError(_));
+    assert_refused!(site.import(&own[..3]), KeepHeightsFault::Unnamed);
     let named = json!({ "number": head, "hash": hash(head), "timestamp": TIME });
     site.save(
         "state.jsonl",
@@ -300,6 +303,6 @@ fn a_dump_keeps_the_heights_of_a_node_a_file_or_its_first_line() {
             .replacen('}', &format!(r#","head":{named}}}"#), 1),
     );
     assert_continues(&site, site.import(&own[..3]).unwrap(), head, 1);
-    assert_refused!(site.import(&own), HeightFault::OtherHeight(_));
+    assert_refused!(site.import(&own), KeepHeightsFault::OtherHeight(_));
     assert_eq!(site.import(&own[..2]).unwrap().get("number"), None);
 }

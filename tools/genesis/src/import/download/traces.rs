@@ -16,11 +16,11 @@ use serde::{Deserialize, de::IgnoredAny};
 use serde_json::{Value, json};
 
 use super::{
-    journal::Journal,
-    keys::{Key, Keys},
+    journal::DownloadJournal,
+    keys::{Key, StateKeyCollector},
 };
 use crate::import::{
-    begin,
+    begin_progress_step,
     heights::OldBlock,
     old_node::{OldNode, is_outage, is_unsupported},
     reader::quoted,
@@ -70,7 +70,7 @@ const TRACERS: [Tracer; 3] = [Tracer::StateDiff, Tracer::Prestate, Tracer::Scrip
     "the node cannot trace its blocks:\n{0}\nTraces need an archive node with Besu's TRACE API, geth's debug API or Axolotl's \
      STATE_HISTORY=all (docs/migration.md)."
 )]
-pub(super) struct Untraceable(String);
+pub(super) struct NoWorkingTracer(String);
 
 #[derive(Clone, Copy)]
 enum Tracer {
@@ -165,14 +165,14 @@ pub(super) fn collect(
     node: &OldNode,
     heights: RangeInclusive<u64>,
     path: &Path,
-    keys: &mut Keys,
+    keys: &mut StateKeyCollector,
     progress: &ProgressBar,
 ) -> anyhow::Result<()> {
-    let mut journal = Journal::<u64>::open(path)?;
+    let mut journal = DownloadJournal::<u64>::open(path)?;
     let first = *journal.cursor().unwrap_or(heights.start());
     let last = *heights.end();
 
-    begin(progress, "tracing blocks", (last + 1).saturating_sub(first));
+    begin_progress_step(progress, "tracing blocks", (last + 1).saturating_sub(first));
     let mut tracers = TRACERS;
     let mut batch = Vec::new();
     let mut weight = 0;
@@ -205,7 +205,7 @@ pub(super) fn collect(
         weight = 0;
     }
 
-    begin(progress, "sorting", journal.committed_bytes());
+    begin_progress_step(progress, "sorting", journal.committed_bytes());
     let mut records = journal.read_from(0)?;
     let mut record = [0; Key::BYTES];
     while !records.fill_buf()?.is_empty() {
@@ -233,7 +233,7 @@ fn trace(
     }
 
     failures.dedup();
-    Err(Untraceable(failures.join("\n")).into())
+    Err(NoWorkingTracer(failures.join("\n")).into())
 }
 
 /// Returns the keys that the transactions of one block wrote.
@@ -244,7 +244,7 @@ pub(super) fn of_block(node: &OldNode, block: OldBlock) -> anyhow::Result<BTreeS
 /// Makes the journal at `path` resume at `height` at the latest. The keys of replaced blocks stay
 /// in the journal, where each costs only a read.
 pub(super) fn rewind(path: &Path, height: u64) -> Result<(), FileError> {
-    let mut journal = Journal::<u64>::open(path)?;
+    let mut journal = DownloadJournal::<u64>::open(path)?;
     match journal.cursor() {
         Some(next) if *next > height => journal.commit(height),
         _ => Ok(()),

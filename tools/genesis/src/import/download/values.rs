@@ -12,12 +12,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{
-    journal::Journal,
-    keys::{Key, Keys},
+    journal::DownloadJournal,
+    keys::{Key, StateKeyCollector},
 };
 use crate::import::{
     accounts::OldAccount,
-    begin,
+    begin_progress_step,
     old_node::{OldNode, is_unsupported},
 };
 
@@ -74,18 +74,18 @@ pub(super) fn download(
     node: &OldNode,
     head: u64,
     root: B256,
-    keys: Keys,
+    keys: StateKeyCollector,
     path: &Path,
     progress: &ProgressBar,
 ) -> anyhow::Result<()> {
-    let mut journal = Journal::<Cursor>::open(path)?;
+    let mut journal = DownloadJournal::<Cursor>::open(path)?;
     if journal.cursor().is_none() {
         writeln!(journal, "{}", json!({ "root": root }))?;
     }
     let mut cursor = journal.cursor().copied().unwrap_or_default();
     let head = U64::from(head);
 
-    begin(progress, "downloading accounts", 0);
+    begin_progress_step(progress, "downloading accounts", 0);
     let mut keys = keys.sorted_after(cursor.last, progress)?.peekable();
     while keys.peek().is_some() {
         let mut batch = keys

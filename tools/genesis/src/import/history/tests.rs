@@ -28,7 +28,7 @@ fn site(kind: Kind, blocks: u64) -> (Site, SampleChain) {
     (site, chain)
 }
 
-fn import(site: &Site, flags: &[&str]) -> anyhow::Result<CopySummary> {
+fn import(site: &Site, flags: &[&str]) -> anyhow::Result<HistoryCopySummary> {
     let state = site.save("state.jsonl", &old().lines());
     let heights = format!("--keep-heights={}", site.url);
     let usual = [
@@ -77,7 +77,7 @@ fn an_altered_receipt_is_refused_and_the_copy_resumes_before_it() {
     assert!(
         matches!(
             error.downcast_ref(),
-            Some(HistoryFault::Altered { number: 20, .. })
+            Some(HistoryCopyFault::Altered { number: 20, .. })
         ),
         "{error:#}"
     );
@@ -95,20 +95,23 @@ fn a_node_without_a_full_index_is_named_as_the_cause() {
     assert!(
         matches!(
             error.downcast_ref(),
-            Some(HistoryFault::NoReceipt { number: 0, .. })
+            Some(HistoryCopyFault::NoReceipt { number: 0, .. })
         ),
         "{error:#}"
     );
 }
 
 #[test]
-fn another_engine_is_refused_before_the_state_is_read() {
+fn history_import_refuses_an_unsupported_consensus_engine_before_downloading_state() {
     let site = Site::start(Kind::Geth, Known::All);
     let error = site
         .download(&["--history", &site.path("history")])
         .unwrap_err();
     assert!(
-        matches!(error.downcast_ref(), Some(HistoryFault::OtherEngine { .. })),
+        matches!(
+            error.downcast_ref(),
+            Some(HistoryCopyFault::OtherEngine { .. })
+        ),
         "{error:#}"
     );
     assert_eq!(site.node().count("debug_accountRange"), 0);
@@ -116,7 +119,7 @@ fn another_engine_is_refused_before_the_state_is_read() {
 }
 
 #[test]
-fn a_reorganization_is_followed_but_the_copy_of_another_chain_stays() {
+fn history_import_follows_a_reorg_but_refuses_to_overwrite_the_history_of_another_chain() {
     let (site, mut chain) = site(Kind::Geth, 100);
     let mut branch = chain.clone();
     grow(&site, &mut chain, 5);
@@ -138,7 +141,7 @@ fn a_reorganization_is_followed_but_the_copy_of_another_chain_stays() {
     grow(&site, &mut other, 120);
     let error = import(&site, &[]).unwrap_err();
     assert!(
-        matches!(error.downcast_ref(), Some(HistoryFault::OtherChain(_))),
+        matches!(error.downcast_ref(), Some(HistoryCopyFault::OtherChain(_))),
         "{error:#}"
     );
     assert_eq!(verified_head(&site), head);
@@ -160,7 +163,7 @@ fn a_node_that_is_behind_is_refused_except_in_a_rehearsal() {
         assert!(
             matches!(
                 behind,
-                Some(HeadFault::Behind {
+                Some(OldHeadFault::Behind {
                     behind: Some(5_000)
                 })
             ),

@@ -4,11 +4,11 @@ use std::path::{Path, PathBuf};
 
 use axolotl_client::{
     options::{RpcTokenArgs, read_ca_file},
-    output::Usage,
+    output::UsageError,
 };
 use axolotl_service::{
-    http_client::Trust,
-    outbound::{Outbound, ProxyUrl},
+    http_client::TlsTrust,
+    outbound::{ProxySettings, ProxyUrl},
 };
 use clap::Args;
 use indicatif::ProgressBar;
@@ -55,15 +55,15 @@ impl ConnectionArgs {
             .as_deref()
             .map(str::parse::<ProxyUrl>)
             .transpose()
-            .map_err(|why| Usage(format!("OUTBOUND_PROXY: {why}")))?;
-        let outbound = Outbound::new(proxy, self.no_proxy.as_deref());
+            .map_err(|why| UsageError(format!("OUTBOUND_PROXY: {why}")))?;
+        let outbound = ProxySettings::new(proxy, self.no_proxy.as_deref());
 
         // Trust the system's CAs too. `CA_FILE` may be set for the new chain, whose CA has not
         // signed the old node's certificate.
         let has_tls = url.trim().to_ascii_lowercase().starts_with("https:");
         let trust = match self.ca.as_deref().filter(|_| has_tls) {
             Some(file) => read_ca_file(file)?.with_system(),
-            None => Trust::System,
+            None => TlsTrust::System,
         };
         OldNode::connect(flag, url, token.as_ref(), &outbound, trust, progress)
     }

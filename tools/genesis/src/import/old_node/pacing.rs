@@ -33,37 +33,37 @@ impl Backoff {
 
 /// The number of items to ask for. It halves after a failure, and recovers slowly.
 #[derive(Clone, Copy)]
-pub(in crate::import) struct PageSize {
-    items: usize,
+pub(in crate::import) struct AdaptivePageSize {
+    current_items: usize,
     max_items: usize,
     consecutive_successes: u32,
 }
 
-impl PageSize {
+impl AdaptivePageSize {
     pub(in crate::import) fn new(max_items: usize) -> Self {
         Self {
-            items: max_items,
+            current_items: max_items,
             max_items,
             consecutive_successes: 0,
         }
     }
 
     pub(in crate::import) fn get(self) -> usize {
-        self.items
+        self.current_items
     }
 
     /// Halves the size after a request for `failed_items` items failed. Returns `false` if no
     /// smaller request is possible.
     pub(in crate::import) fn shrink_below(&mut self, failed_items: usize) -> bool {
-        self.items = (failed_items / 2).max(1);
+        self.current_items = (failed_items / 2).max(1);
         self.consecutive_successes = 0;
-        self.items < failed_items
+        self.current_items < failed_items
     }
 
     pub(super) fn note_success(&mut self) {
         self.consecutive_successes += 1;
         if self.consecutive_successes == SUCCESSES_BEFORE_GROWTH {
-            self.items = (self.items * 2).min(self.max_items);
+            self.current_items = (self.current_items * 2).min(self.max_items);
             self.consecutive_successes = 0;
         }
     }

@@ -56,14 +56,14 @@ fn connect(url: &str) -> anyhow::Result<OldNode> {
         "--from-rpc",
         url,
         None,
-        &Outbound::default(),
-        Trust::System,
+        &ProxySettings::default(),
+        TlsTrust::System,
         &ProgressBar::hidden(),
     )
 }
 
 #[test]
-fn an_error_names_status_and_remedy_in_one_line_without_the_key() {
+fn an_http_error_gives_status_and_remedy_in_one_line_without_leaking_the_api_key() {
     for (status, remedy) in [
         (301, "redirects"),
         (401, "--rpc-token-file"),
@@ -153,7 +153,7 @@ fn delays_double_up_to_a_limit_and_obey_the_server() {
 
 #[test]
 fn the_page_size_halves_after_failures_and_grows_back() {
-    let mut size = PageSize::new(4);
+    let mut size = AdaptivePageSize::new(4);
     assert_eq!(
         [4, 2, 1].map(|items| size.shrink_below(items)),
         [true, true, false]

@@ -11,9 +11,9 @@ use axolotl_client::http;
 use axolotl_service::{
     basic_auth,
     bearer::BearerToken,
-    http_client::{self, ServerFault, Trust},
-    outbound::{Outbound, Route},
-    url_secrets::{self, Secrets},
+    http_client::{self, ServerTlsFault, TlsTrust},
+    outbound::{OutboundRoute, ProxySettings},
+    url_secrets::{self, UrlSecrets},
 };
 use reqwest::{
     StatusCode, Url,
@@ -37,12 +37,12 @@ const RESPONSE_TOO_LARGE: i64 = -32003;
 
 /// Limits on the duration of one request and on the size of its response.
 #[derive(Clone, Copy)]
-pub(super) struct Limits {
+pub(super) struct OldNodeRequestLimits {
     timeout: Duration,
     max_response_bytes: usize,
 }
 
-impl Limits {
+impl OldNodeRequestLimits {
     /// For the first call, so that a wrong address fails soon.
     pub(super) const FIRST: Self = Self {
         timeout: CONNECT_TIMEOUT,
@@ -160,21 +160,21 @@ struct Response {
     error: Option<ErrorPayload>,
 }
 
-pub(super) struct Transport {
+pub(super) struct OldNodeTransport {
     http: reqwest::Client,
     /// The node's URL as the user gave it, but without credentials.
-    url: Url,
-    route: Route,
-    secrets: Secrets,
+    url_without_credentials: Url,
+    route: OutboundRoute,
+    url_secrets: UrlSecrets,
 }
 
-impl Transport {
+impl OldNodeTransport {
     /// Creates the transport. Credentials in the URL take precedence over `token`.
     pub(super) fn new(
         url: &str,
         token: Option<&BearerToken>,
-        outbound: &Outbound,
-        trust: Trust,
+        outbound: &ProxySettings,
+        trust: TlsTrust,
     ) -> anyhow::Result<Self> {
         let route = outbound.route(&url.parse()?);
         let secrets = route.secrets();
@@ -199,13 +199,18 @@ impl Transport {
         let url = url.parse()?;
         Ok(Self {
             http,
-            url,
+            url_without_credentials: url,
             route,
-            secrets,
+            url_secrets: secrets,
         })
     }
 
-    pub(super) async fn call(&self, method: &str, params: &Value, limits: Limits) -> Outcome {
+    pub(super) async fn call(
+        &self,
+        method: &str,
+        params: &Value,
+        limits: OldNodeRequestLimits,
+    ) -> Outcome {
         let body = self.post(&request(0, method, params), limits).await?;
         self.outcome(self.parse(&body)?)
     }
@@ -220,7 +225,9 @@ impl Transport {
             .iter()
             .enumerate()
             .map(|(id, params)| request(id, method, params));
-        let body = self.post(&calls.collect(), Limits::DIVISIBLE).await?;
+        let body = self
+            .post(&calls.collect(), OldNodeRequestLimits::DIVISIBLE)
+            .await?;
 
         // Responses may arrive in any order. Each one's ID is the index of its call.
         let mut outcomes = Vec::from_iter(params.iter().map(|_| None));
@@ -247,8 +254,15 @@ impl Transport {
         })
     }
 
-    async fn post(&self, request: &Value, limits: Limits) -> Result<Vec<u8>, CallError> {
-        let request = self.http.post(self.url.clone()).json(request);
+    async fn post(
+        &self,
+        request: &Value,
+        limits: OldNodeRequestLimits,
+    ) -> Result<Vec<u8>, CallError> {
+        let request = self
+            .http
+            .post(self.url_without_credentials.clone())
+            .json(request);
         let response = request.timeout(limits.timeout).send().await;
         let mut response = response.map_err(|error| self.failure(error))?;
 
@@ -281,7 +295,7 @@ impl Transport {
         }
 
         Err(CallError::Status {
-            url: url_secrets::shown(self.url.as_str()),
+            url: url_secrets::shown(self.url_without_credentials.as_str()),
             status,
             body: self.quote(&body),
             remedy: self
@@ -315,17 +329,17 @@ impl Transport {
     }
 
     fn failure(&self, error: reqwest::Error) -> CallError {
-        let url = url_secrets::shown(self.url.as_str());
-        let is_tls = ServerFault::behind(&error).is_some();
+        let url = url_secrets::shown(self.url_without_credentials.as_str());
+        let is_tls = ServerTlsFault::from_error_chain(&error).is_some();
         let is_connect = error.is_connect();
 
-        let diagnosis = match ServerFault::behind(&error) {
+        let diagnosis = match ServerTlsFault::from_error_chain(&error) {
             // The usual advice names a join token, which only a registry has.
-            Some(ServerFault::OtherCa) => Some(OTHER_CA.to_owned()),
+            Some(ServerTlsFault::OtherCa) => Some(OTHER_CA.to_owned()),
             _ => http_client::diagnose(&error),
         };
         let error = error.without_url();
-        let cause = diagnosis.unwrap_or_else(|| http::cause(&error));
+        let cause = diagnosis.unwrap_or_else(|| http::describe_error(&error));
         let why = self.route.explain(&error, cause);
 
         if is_tls {
@@ -343,7 +357,7 @@ impl Transport {
     }
 
     fn quote(&self, text: &[u8]) -> String {
-        self.secrets.quote(text)
+        self.url_secrets.quote(text)
     }
 }
 

@@ -55,9 +55,9 @@ pub(super) struct FullBlock {
 
 /// What follows the vanity under GoQuorum's IBFT.
 #[derive(RlpDecodable, RlpEncodable)]
-pub(super) struct IbftExtra {
+pub(super) struct IbftExtraData {
     pub(super) validators: Vec<Address>,
-    pub(super) seal: Bytes,
+    pub(super) proposer_seal: Bytes,
     pub(super) committed_seals: Vec<Bytes>,
 }
 
@@ -101,12 +101,14 @@ impl FullBlock {
     /// Returns `None` for a block of QBFT.
     pub(super) fn ibft_proposer(&self) -> Option<Address> {
         let (vanity, mut rest) = self.extra_data.split_at_checked(VANITY_BYTES)?;
-        let IbftExtra {
-            validators, seal, ..
-        } = IbftExtra::decode(&mut rest).ok()?;
-        let unsealed = alloy_rlp::encode(IbftExtra {
+        let IbftExtraData {
             validators,
-            seal: Bytes::new(),
+            proposer_seal: seal,
+            ..
+        } = IbftExtraData::decode(&mut rest).ok()?;
+        let unsealed = alloy_rlp::encode(IbftExtraData {
+            validators,
+            proposer_seal: Bytes::new(),
             committed_seals: Vec::new(),
         });
 

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     block::FullBlock,
-    evm::{DiskFault, Env, Outcome, World},
+    evm::{Outcome, ReplayEvmEnv, ReplayStoreFault, ReplayWorldState},
 };
 use crate::import::report::MAX_PER_REASON;
 
@@ -151,7 +151,7 @@ impl fmt::Display for Comparison {
 
 /// What a successful transaction did.
 #[derive(PartialEq)]
-struct Effects<'a> {
+struct TransactionEffects<'a> {
     output: Option<&'a Bytes>,
     logs: &'a [Log],
     /// Nonce, balance and code hash; `None` if the account was destroyed.
@@ -159,7 +159,7 @@ struct Effects<'a> {
     slots: BTreeMap<(Address, U256), U256>,
 }
 
-impl<'a> Effects<'a> {
+impl<'a> TransactionEffects<'a> {
     /// Returns the effects of a transaction, or `None` if it failed. `fee_accounts` are left out,
     /// because their balances depend on the fee.
     fn of(outcome: &'a ResultAndState, fee_accounts: [Address; 2]) -> Option<Self> {
@@ -190,12 +190,12 @@ impl<'a> Effects<'a> {
 }
 
 /// An old block under the new rules.
-pub(super) struct Rehearsal(Env);
+pub(super) struct NewRulesRehearsal(ReplayEvmEnv);
 
-impl Rehearsal {
+impl NewRulesRehearsal {
     /// Derives the new rules for a block from its old ones. Returns `None` for an empty block, and
     /// if the old rules are already those of the new chain.
-    pub(super) fn of(old: &Env, block: &FullBlock) -> Option<Self> {
+    pub(super) fn of(old: &ReplayEvmEnv, block: &FullBlock) -> Option<Self> {
         if old.cfg.spec >= SpecId::PRAGUE || block.transactions.is_empty() {
             return None;
         }
@@ -218,16 +218,16 @@ impl Rehearsal {
     /// contract and the cause that are the most likely to blame.
     pub(super) fn find_difference(
         &self,
-        world: &mut World<'_, '_>,
+        world: &mut ReplayWorldState<'_, '_>,
         tx: &TxEnv,
         old: &ResultAndState,
-    ) -> Result<Option<(Address, Cause)>, DiskFault> {
+    ) -> Result<Option<(Address, Cause)>, ReplayStoreFault> {
         let fee_accounts = [tx.caller, self.0.block.beneficiary];
-        let expected = Effects::of(old, fee_accounts);
+        let expected = TransactionEffects::of(old, fee_accounts);
         let ends_as_before = |new: &Result<ResultAndState, _>| {
             new.as_ref()
                 .ok()
-                .and_then(|new| Effects::of(new, fee_accounts))
+                .and_then(|new| TransactionEffects::of(new, fee_accounts))
                 == expected
         };
 
@@ -280,10 +280,10 @@ impl Rehearsal {
 
         // Report the most harmful cause for which there is evidence.
         let suspects = [
-            (clues.failed_on_stipend, Cause::Stipend),
-            (clues.ran_out_of_gas, Cause::FixedGas),
+            (clues.first_stipend_failure, Cause::Stipend),
+            (clues.first_out_of_gas_contract, Cause::FixedGas),
             (survivor, Cause::SelfDestruct),
-            (clues.read_difficulty, Cause::Difficulty),
+            (clues.first_difficulty_reader, Cause::Difficulty),
         ];
         let suspect = suspects
             .into_iter()
@@ -296,7 +296,7 @@ impl Rehearsal {
 /// with the reason if revm names one).
 fn unless_disk_failed(
     outcome: Outcome,
-) -> Result<Result<ResultAndState, Option<InvalidTransaction>>, DiskFault> {
+) -> Result<Result<ResultAndState, Option<InvalidTransaction>>, ReplayStoreFault> {
     match outcome {
         Ok(outcome) => Ok(Ok(outcome)),
         Err(EVMError::Database(error)) => Err(error),

@@ -23,7 +23,7 @@ use revm::{
     state::{AccountInfo, Bytecode},
 };
 
-use super::{block::FullBlock, rules::BlockRules, state::ReplayState};
+use super::{block::FullBlock, rules::OldBlockRules, state::ReplayState};
 
 /// The gas that Solidity's `transfer` and `send` give the recipient.
 const STIPEND: u64 = 2_300;
@@ -33,54 +33,54 @@ const MAX_EXCESS_BLOB_GAS: u64 = 1 << 28;
 /// An error of the file that holds the replay's state.
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
-pub(super) struct DiskFault(#[from] StorageError);
+pub(super) struct ReplayStoreFault(#[from] StorageError);
 
-impl DBErrorMarker for DiskFault {}
+impl DBErrorMarker for ReplayStoreFault {}
 
-pub(super) type Outcome = Result<ResultAndState, EVMError<DiskFault>>;
+pub(super) type Outcome = Result<ResultAndState, EVMError<ReplayStoreFault>>;
 
 /// What a transaction can read.
-pub(super) struct World<'a, 'b> {
+pub(super) struct ReplayWorldState<'a, 'b> {
     pub(super) state: &'a mut ReplayState<'b>,
     pub(super) parent_height: u64,
     /// The hashes of the latest blocks, from the parent backwards.
-    pub(super) recent_hashes: &'a VecDeque<B256>,
+    pub(super) recent_block_hashes: &'a VecDeque<B256>,
 }
 
-impl Database for World<'_, '_> {
-    type Error = DiskFault;
+impl Database for ReplayWorldState<'_, '_> {
+    type Error = ReplayStoreFault;
 
-    fn basic(&mut self, address: Address) -> Result<Option<AccountInfo>, DiskFault> {
+    fn basic(&mut self, address: Address) -> Result<Option<AccountInfo>, ReplayStoreFault> {
         Ok(self.state.account(address)?)
     }
 
-    fn code_by_hash(&mut self, hash: B256) -> Result<Bytecode, DiskFault> {
+    fn code_by_hash(&mut self, hash: B256) -> Result<Bytecode, ReplayStoreFault> {
         Ok(self.state.code(hash)?)
     }
 
-    fn storage(&mut self, address: Address, slot: U256) -> Result<U256, DiskFault> {
+    fn storage(&mut self, address: Address, slot: U256) -> Result<U256, ReplayStoreFault> {
         Ok(self.state.slot(address, slot)?)
     }
 
-    fn block_hash(&mut self, number: u64) -> Result<B256, DiskFault> {
+    fn block_hash(&mut self, number: u64) -> Result<B256, ReplayStoreFault> {
         let depth = self
             .parent_height
             .checked_sub(number)
             .and_then(|depth| usize::try_from(depth).ok());
-        let hash = depth.and_then(|depth| self.recent_hashes.get(depth));
+        let hash = depth.and_then(|depth| self.recent_block_hashes.get(depth));
         Ok(hash.copied().unwrap_or_default())
     }
 }
 
 /// The rules and the block under which transactions run.
 #[derive(Clone)]
-pub(super) struct Env {
+pub(super) struct ReplayEvmEnv {
     pub(super) cfg: CfgEnv,
     pub(super) block: BlockEnv,
 }
 
-impl Env {
-    pub(super) fn new(chain_id: u64, rules: &BlockRules, block: &FullBlock) -> Self {
+impl ReplayEvmEnv {
+    pub(super) fn new(chain_id: u64, rules: &OldBlockRules, block: &FullBlock) -> Self {
         let mut cfg = CfgEnv::new_with_spec(rules.spec).with_chain_id(chain_id);
         cfg.limit_contract_code_size = Some(rules.max_code_bytes);
         // Besu keeps the initcode limit whatever its `contractSizeLimit` is, whereas revm would
@@ -117,28 +117,32 @@ impl Env {
 
     fn evm<'w, 'a, 'b>(
         &self,
-        world: &'w mut World<'a, 'b>,
-    ) -> MainnetEvm<MainnetContext<&'w mut World<'a, 'b>>, Clues> {
+        world: &'w mut ReplayWorldState<'a, 'b>,
+    ) -> MainnetEvm<MainnetContext<&'w mut ReplayWorldState<'a, 'b>>, DivergenceClues> {
         let context: MainnetContext<_> = Context::new(world, self.cfg.spec);
         let context = context
             .with_cfg(self.cfg.clone())
             .with_block(self.block.clone());
-        context.build_mainnet_with_inspector(Clues::default())
+        context.build_mainnet_with_inspector(DivergenceClues::default())
     }
 
-    pub(super) fn run(&self, world: &mut World<'_, '_>, tx: &TxEnv) -> Outcome {
+    pub(super) fn run(&self, world: &mut ReplayWorldState<'_, '_>, tx: &TxEnv) -> Outcome {
         self.evm(world).transact(tx.clone())
     }
 
-    /// Runs a transaction like [`Self::run`], and also collects [`Clues`], which is slower.
-    pub(super) fn inspect(&self, world: &mut World<'_, '_>, tx: TxEnv) -> (Outcome, Clues) {
+    /// Runs a transaction like [`Self::run`], and also collects [`DivergenceClues`], which is slower.
+    pub(super) fn inspect(
+        &self,
+        world: &mut ReplayWorldState<'_, '_>,
+        tx: TxEnv,
+    ) -> (Outcome, DivergenceClues) {
         let mut evm = self.evm(world);
         (evm.inspect_tx(tx), evm.inspector)
     }
 
     pub(super) fn system_call(
         &self,
-        world: &mut World<'_, '_>,
+        world: &mut ReplayWorldState<'_, '_>,
         contract: Address,
         data: Bytes,
     ) -> Outcome {
@@ -149,16 +153,16 @@ impl Env {
 /// Evidence of why a transaction ends differently: for each behaviour that the new rules affect,
 /// the first contract that showed it.
 #[derive(Default)]
-pub(super) struct Clues {
-    pub(super) failed_on_stipend: Option<Address>,
-    pub(super) ran_out_of_gas: Option<Address>,
-    pub(super) read_difficulty: Option<Address>,
+pub(super) struct DivergenceClues {
+    pub(super) first_stipend_failure: Option<Address>,
+    pub(super) first_out_of_gas_contract: Option<Address>,
+    pub(super) first_difficulty_reader: Option<Address>,
 }
 
-impl<C> Inspector<C> for Clues {
+impl<C> Inspector<C> for DivergenceClues {
     fn step(&mut self, interpreter: &mut Interpreter, _: &mut C) {
         if interpreter.bytecode.opcode() == opcode::DIFFICULTY {
-            self.read_difficulty
+            self.first_difficulty_reader
                 .get_or_insert(interpreter.input.target_address());
         }
     }
@@ -174,9 +178,11 @@ impl<C> Inspector<C> for Clues {
         );
 
         if !result.is_ok() && has_only_stipend {
-            self.failed_on_stipend.get_or_insert(call.target_address);
+            self.first_stipend_failure
+                .get_or_insert(call.target_address);
         } else if is_out_of_gas {
-            self.ran_out_of_gas.get_or_insert(call.target_address);
+            self.first_out_of_gas_contract
+                .get_or_insert(call.target_address);
         }
     }
 }

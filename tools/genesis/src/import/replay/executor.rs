@@ -18,12 +18,12 @@ use serde::{Deserialize, Serialize};
 use super::{
     Comparison, ReplayFault,
     block::{FullBlock, OldTransaction},
-    comparison::Rehearsal,
-    evm::{Env, World},
-    rules::{BlockRules, Rules},
+    comparison::NewRulesRehearsal,
+    evm::{ReplayEvmEnv, ReplayWorldState},
+    rules::{OldBlockRules, OldChainRules},
     state::ReplayState,
 };
-use crate::import::{heights::BLOCKHASH_WINDOW, old_node::HeadFault};
+use crate::import::{heights::BLOCKHASH_WINDOW, old_node::OldHeadFault};
 
 /// How far the replay is, and what it has seen. It is saved with the state.
 #[derive(Serialize, Deserialize)]
@@ -61,14 +61,14 @@ impl Position {
     }
 }
 
-pub(super) struct Executor {
-    rules: Rules,
+pub(super) struct ReplayExecutor {
+    rules: OldChainRules,
     chain_id: u64,
     position: Position,
 }
 
-impl Executor {
-    pub(super) fn new(rules: Rules, chain_id: u64, position: Position) -> Self {
+impl ReplayExecutor {
+    pub(super) fn new(rules: OldChainRules, chain_id: u64, position: Position) -> Self {
         Self {
             rules,
             chain_id,
@@ -76,7 +76,7 @@ impl Executor {
         }
     }
 
-    pub(super) fn rules(&self) -> &Rules {
+    pub(super) fn rules(&self) -> &OldChainRules {
         &self.rules
     }
 
@@ -96,7 +96,7 @@ impl Executor {
         match position.hash() {
             Some(parent) => ensure!(
                 parent == block.parent_hash,
-                HeadFault::Reorganized(position.height)
+                OldHeadFault::Reorganized(position.height)
             ),
             None => position.hashes.push_front(block.parent_hash),
         }
@@ -108,14 +108,14 @@ impl Executor {
             position.comparison = Comparison::default();
         }
 
-        let env = Env::new(self.chain_id, &rules, block);
-        let mut run = BlockRun {
-            world: World {
+        let env = ReplayEvmEnv::new(self.chain_id, &rules, block);
+        let mut run = OldBlockReplay {
+            world: ReplayWorldState {
                 state,
                 parent_height: position.height,
-                recent_hashes: &position.hashes,
+                recent_block_hashes: &position.hashes,
             },
-            rehearsal: Rehearsal::of(&env, block),
+            new_rules_rehearsal: NewRulesRehearsal::of(&env, block),
             env,
             rules,
             block,
@@ -149,15 +149,15 @@ impl Executor {
 }
 
 /// The steps of one block.
-struct BlockRun<'a, 'b> {
-    world: World<'a, 'b>,
-    env: Env,
-    rehearsal: Option<Rehearsal>,
-    rules: BlockRules,
+struct OldBlockReplay<'a, 'b> {
+    world: ReplayWorldState<'a, 'b>,
+    env: ReplayEvmEnv,
+    new_rules_rehearsal: Option<NewRulesRehearsal>,
+    rules: OldBlockRules,
     block: &'a FullBlock,
 }
 
-impl BlockRun<'_, '_> {
+impl OldBlockReplay<'_, '_> {
     /// Makes the system calls that come before the transactions (EIP-4788 and EIP-2935).
     fn begin(&mut self) -> anyhow::Result<()> {
         if let Some(root) = self.block.parent_beacon_block_root {
@@ -189,7 +189,7 @@ impl BlockRun<'_, '_> {
 
         // A private transaction of GoQuorum only advances the sender's nonce. Its code runs on a
         // private state, and the header does not count its gas.
-        if self.rules.has_privacy && transaction.has_private_mark() {
+        if self.rules.has_private_transactions && transaction.has_private_mark() {
             self.set_sender(&tx, tx.nonce.saturating_add(1), U256::ZERO)?;
             return Ok(0);
         }
@@ -205,7 +205,7 @@ impl BlockRun<'_, '_> {
         };
 
         // Try the new rules before the changes are applied, so that both runs see the same state.
-        if let Some(rehearsal) = &self.rehearsal {
+        if let Some(rehearsal) = &self.new_rules_rehearsal {
             let change = rehearsal.find_difference(&mut self.world, &tx, &old)?;
             comparison.add(change, self.block.number(), transaction.hash);
         }
@@ -213,12 +213,12 @@ impl BlockRun<'_, '_> {
 
         // revm pays the fee to the coinbase. Move it if the old chain paid another account.
         let gas = old.result.tx_gas_used();
-        if self.rules.payee != self.rules.coinbase {
+        if self.rules.fee_and_reward_recipient != self.rules.coinbase {
             let fee = U256::from(gas) * U256::from(tx.gas_price);
             self.world
                 .state
                 .pay(self.rules.coinbase, |balance| balance.saturating_sub(fee))?;
-            self.credit(self.rules.payee, fee)?;
+            self.credit(self.rules.fee_and_reward_recipient, fee)?;
         }
         Ok(gas)
     }
@@ -245,7 +245,7 @@ impl BlockRun<'_, '_> {
     /// Pays rewards and withdrawals, and makes the system calls that come after the transactions.
     fn end(&mut self) -> anyhow::Result<()> {
         let block = self.block;
-        let reward = self.rules.reward;
+        let reward = self.rules.block_reward;
 
         // An uncle earns an eighth of the reward less for each block of its age, and the block that
         // includes it earns an extra 1/32.
@@ -253,9 +253,9 @@ impl BlockRun<'_, '_> {
             let eighths = height.saturating_add(8).saturating_sub(block.number());
             let uncle_reward = reward.saturating_mul(U256::from(eighths)) / U256::from(8);
             self.credit(miner, uncle_reward)?;
-            self.credit(self.rules.payee, reward / U256::from(32))?;
+            self.credit(self.rules.fee_and_reward_recipient, reward / U256::from(32))?;
         }
-        self.credit(self.rules.payee, reward)?;
+        self.credit(self.rules.fee_and_reward_recipient, reward)?;
 
         for withdrawal in block.withdrawals.iter().flatten() {
             self.credit(

@@ -16,9 +16,9 @@ use revm::primitives::{eip170::MAX_CODE_SIZE, hardfork::SpecId};
 
 use super::{ReplayFault, block::FullBlock};
 use crate::import::{
-    fields::{Field, Fields},
+    fields::{ForeignSetting, UntranslatedSettings},
     transitions::{EARLIEST_TIMESTAMP, first_fork_time, follows_fork_by_time},
-    translate::Client,
+    translate::OldChainClient,
 };
 
 /// Forks that change execution. As in Besu, the latest active fork implies all earlier ones.
@@ -48,7 +48,7 @@ const FORKS_BY_TIME: [(&str, SpecId); 4] = [
 const ETHER: u64 = 1_000_000_000_000_000_000;
 
 #[derive(Clone, Copy, PartialEq)]
-enum Engine {
+enum OldConsensusEngine {
     Bft,
     Clique,
     Ethash,
@@ -57,20 +57,20 @@ enum Engine {
 
 /// The values of a setting, each with the height or the time from which it applies. For a block,
 /// the last value that it has reached is in force.
-struct Schedule<T>(Vec<(Start, T)>);
+struct OldRuleSchedule<T>(Vec<(RuleActivation, T)>);
 
 /// The block from which a value applies.
 #[derive(Clone, Copy)]
-enum Start {
+enum RuleActivation {
     Height(u64),
     Time(u64),
 }
 
-impl<T: Copy> Schedule<T> {
+impl<T: Copy> OldRuleSchedule<T> {
     fn at(&self, block: &FullBlock) -> Option<T> {
-        let is_reached = |start: Start| match start {
-            Start::Height(height) => block.number() >= height,
-            Start::Time(time) => block.timestamp.to::<u64>() >= time,
+        let is_reached = |start: RuleActivation| match start {
+            RuleActivation::Height(height) => block.number() >= height,
+            RuleActivation::Time(time) => block.timestamp.to::<u64>() >= time,
         };
         self.0
             .iter()
@@ -80,38 +80,41 @@ impl<T: Copy> Schedule<T> {
 }
 
 /// The execution rules of the old chain, with all their changes over time.
-pub(super) struct Rules {
-    client: Client,
-    engine: Engine,
-    forks: Vec<(u64, SpecId)>,
+pub(super) struct OldChainRules {
+    client: OldChainClient,
+    engine: OldConsensusEngine,
+    forks_by_height: Vec<(u64, SpecId)>,
     forks_by_time: Vec<(u64, SpecId)>,
-    max_code_bytes: Schedule<usize>,
-    reward: Schedule<U256>,
-    beneficiary: Schedule<Option<Address>>,
+    max_code_bytes: OldRuleSchedule<usize>,
+    block_reward: OldRuleSchedule<U256>,
+    beneficiary: OldRuleSchedule<Option<Address>>,
     /// Whether GoQuorum's private transactions are switched on.
-    has_privacy: bool,
+    has_private_transactions: bool,
 }
 
 /// The rules of one block.
-pub(super) struct BlockRules {
+pub(super) struct OldBlockRules {
     pub(super) spec: SpecId,
     pub(super) max_code_bytes: usize,
     pub(super) coinbase: Address,
     /// The account that receives the fees and the reward.
-    pub(super) payee: Address,
-    pub(super) reward: U256,
-    pub(super) has_privacy: bool,
+    pub(super) fee_and_reward_recipient: Address,
+    pub(super) block_reward: U256,
+    pub(super) has_private_transactions: bool,
 }
 
-impl Rules {
+impl OldChainRules {
     /// Reads the rules from the fields of the old genesis.
-    pub(super) fn of(fields: &Fields) -> Result<Self, ReplayFault> {
-        let client = Client::of(fields);
-        if !matches!(client, Client::Besu | Client::GoQuorum | Client::Geth) {
+    pub(super) fn of(fields: &UntranslatedSettings) -> Result<Self, ReplayFault> {
+        let client = OldChainClient::of(fields);
+        if !matches!(
+            client,
+            OldChainClient::Besu | OldChainClient::GoQuorum | OldChainClient::Geth
+        ) {
             return Err(ReplayFault::Client(client));
         }
 
-        let is_goquorum = client == Client::GoQuorum;
+        let is_goquorum = client == OldChainClient::GoQuorum;
         let bft_keys = [
             ".config.qbft",
             ".config.ibft2",
@@ -120,27 +123,27 @@ impl Rules {
             ".config.transitions.algorithm",
         ];
         let engine = if fields.has(&[".config.clique"]) {
-            Engine::Clique
+            OldConsensusEngine::Clique
         } else if fields.has(&bft_keys) {
-            Engine::Bft
+            OldConsensusEngine::Bft
         } else if is_goquorum && !fields.has(&[".config.ethash"]) {
-            Engine::Raft
+            OldConsensusEngine::Raft
         } else {
-            Engine::Ethash
+            OldConsensusEngine::Ethash
         };
 
         let config_number = |name: &str| {
             let field = fields
                 .iter()
-                .find(|field| field.key.strip_prefix(".config.") == Some(name));
+                .find(|field| field.normalized_path.strip_prefix(".config.") == Some(name));
             field?.number().ok()
         };
         let forks = |names: &[(&str, SpecId)]| {
             let is_implemented = |spec: SpecId| match client {
                 // GoQuorum is based on geth 1.10.3, and ignores later forks.
-                Client::GoQuorum => spec <= SpecId::BERLIN,
+                OldChainClient::GoQuorum => spec <= SpecId::BERLIN,
                 // In geth, `mergeNetsplitBlock` only separates peers.
-                Client::Geth => spec != SpecId::MERGE,
+                OldChainClient::Geth => spec != SpecId::MERGE,
                 _ => true,
             };
             names
@@ -156,26 +159,34 @@ impl Rules {
         let first_time = first_fork_time(fields);
         // Returns the settings with one of these names, in the order in which they take effect.
         let settings_named = |names: &[&str]| {
-            let start = |field: &Field| match field.key.as_str() {
+            let start = |field: &ForeignSetting| match field.normalized_path.as_str() {
                 ".config.maxcodesize" => config_number("maxcodesizechangeblock").unwrap_or(0),
-                key if key.contains(".qbft.") => field.from_block.max(qbft_start),
-                _ => field.from_block,
+                key if key.contains(".qbft.") => field.transition_block_or_time.max(qbft_start),
+                _ => field.transition_block_or_time,
             };
-            let matching = names
-                .iter()
-                .flat_map(|name| fields.iter().filter(move |field| field.is(name)));
+            let matching = names.iter().flat_map(|name| {
+                fields
+                    .iter()
+                    .filter(move |field| field.normalized_path_ends_with(name))
+            });
             let mut settings = Vec::from_iter(matching.map(|field| (start(field), field)));
 
             // With the same start, a transition overrides a plain setting.
-            settings.sort_by_key(|(from, field)| (*from, field.key.contains(".transitions.")));
+            settings.sort_by_key(|(from, field)| {
+                (*from, field.normalized_path.contains(".transitions."))
+            });
             settings.into_iter().map(move |(from, field)| {
                 let is_time = from >= EARLIEST_TIMESTAMP || follows_fork_by_time(field, first_time);
-                let start = if is_time { Start::Time } else { Start::Height };
+                let start = if is_time {
+                    RuleActivation::Time
+                } else {
+                    RuleActivation::Height
+                };
                 (start(from), field)
             })
         };
 
-        let code_bytes = |(from, field): (Start, &Field)| {
+        let code_bytes = |(from, field): (RuleActivation, &ForeignSetting)| {
             let size = usize::try_from(field.number().ok()?)
                 .ok()
                 .filter(|size| *size > 0)?;
@@ -194,11 +205,11 @@ impl Rules {
             .filter_map(|(from, field)| Some((from, field.amount().ok()?)));
 
         // A beneficiary of `None` means that the block's author is paid.
-        let beneficiary = |(from, field): (Start, &Field)| {
-            if field.is("beneficiarymode") {
+        let beneficiary = |(from, field): (RuleActivation, &ForeignSetting)| {
+            if field.normalized_path_ends_with("beneficiarymode") {
                 let mode = field.value.as_str()?.to_lowercase();
                 mode.starts_with("validator").then_some((from, None))
-            } else if client == Client::Besu {
+            } else if client == OldChainClient::Besu {
                 // Besu pays the zero address too, whereas GoQuorum reads it as no beneficiary.
                 Some((from, field.any_address().ok()?))
             } else {
@@ -208,52 +219,67 @@ impl Rules {
         let beneficiaries =
             settings_named(&["miningbeneficiary", "beneficiarymode"]).filter_map(beneficiary);
 
-        let disables_privacy =
-            |field: &Field| field.is("config.isquorum") && matches!(field.switch(), Ok(false));
+        let disables_privacy = |field: &ForeignSetting| {
+            field.normalized_path_ends_with("config.isquorum")
+                && matches!(field.boolean(), Ok(false))
+        };
         Ok(Self {
             client,
             engine,
-            forks: forks(&FORKS),
+            forks_by_height: forks(&FORKS),
             forks_by_time: forks(&FORKS_BY_TIME),
-            max_code_bytes: Schedule(sizes.filter_map(code_bytes).collect()),
-            reward: Schedule(rewards.collect()),
-            beneficiary: Schedule(beneficiaries.collect()),
-            has_privacy: is_goquorum && !fields.iter().any(disables_privacy),
+            max_code_bytes: OldRuleSchedule(sizes.filter_map(code_bytes).collect()),
+            block_reward: OldRuleSchedule(rewards.collect()),
+            beneficiary: OldRuleSchedule(beneficiaries.collect()),
+            has_private_transactions: is_goquorum && !fields.iter().any(disables_privacy),
         })
     }
 
     /// Returns whether no block is ever replaced.
     pub(super) fn has_finality(&self) -> bool {
-        matches!(self.engine, Engine::Bft | Engine::Raft)
+        matches!(
+            self.engine,
+            OldConsensusEngine::Bft | OldConsensusEngine::Raft
+        )
     }
 
     /// Returns the rules that apply to `block`.
-    pub(super) fn at(&self, block: &FullBlock) -> BlockRules {
+    pub(super) fn at(&self, block: &FullBlock) -> OldBlockRules {
         let spec = self.spec(block);
 
         // Do not recover the signer of an empty block. That would cost more than all the rest of
         // its replay, and under these engines an empty block pays nobody.
         let has_transactions = !block.transactions.is_empty();
         let signer = match self.engine {
-            Engine::Clique if has_transactions => block.clique_signer(),
-            Engine::Bft if has_transactions && self.client == Client::GoQuorum => {
+            OldConsensusEngine::Clique if has_transactions => block.clique_signer(),
+            OldConsensusEngine::Bft
+                if has_transactions && self.client == OldChainClient::GoQuorum =>
+            {
                 block.ibft_proposer()
             }
             _ => None,
         };
         let author = signer.unwrap_or(block.miner);
         let payee = self.beneficiary.at(block).flatten().unwrap_or(author);
-        let coinbase = if self.client == Client::Besu {
+        let coinbase = if self.client == OldChainClient::Besu {
             payee
         } else {
             author
         };
 
         let reward = match self.engine {
-            Engine::Bft if signer.is_none() => self.reward.at(block).unwrap_or_default(),
-            Engine::Ethash | Engine::Raft if spec < SpecId::BYZANTIUM => U256::from(5 * ETHER),
-            Engine::Ethash | Engine::Raft if spec < SpecId::PETERSBURG => U256::from(3 * ETHER),
-            Engine::Ethash | Engine::Raft if spec < SpecId::MERGE => U256::from(2 * ETHER),
+            OldConsensusEngine::Bft if signer.is_none() => {
+                self.block_reward.at(block).unwrap_or_default()
+            }
+            OldConsensusEngine::Ethash | OldConsensusEngine::Raft if spec < SpecId::BYZANTIUM => {
+                U256::from(5 * ETHER)
+            }
+            OldConsensusEngine::Ethash | OldConsensusEngine::Raft if spec < SpecId::PETERSBURG => {
+                U256::from(3 * ETHER)
+            }
+            OldConsensusEngine::Ethash | OldConsensusEngine::Raft if spec < SpecId::MERGE => {
+                U256::from(2 * ETHER)
+            }
             _ => U256::ZERO,
         };
         let default_code_bytes = if spec >= SpecId::SPURIOUS_DRAGON {
@@ -262,13 +288,13 @@ impl Rules {
             usize::MAX
         };
 
-        BlockRules {
+        OldBlockRules {
             spec,
             max_code_bytes: self.max_code_bytes.at(block).unwrap_or(default_code_bytes),
             coinbase,
-            payee,
-            reward,
-            has_privacy: self.has_privacy,
+            fee_and_reward_recipient: payee,
+            block_reward: reward,
+            has_private_transactions: self.has_private_transactions,
         }
     }
 
@@ -280,7 +306,7 @@ impl Rules {
                 .map(|(_, spec)| *spec)
                 .max()
         };
-        let spec = latest(&self.forks, block.number())
+        let spec = latest(&self.forks_by_height, block.number())
             .max(latest(&self.forks_by_time, block.timestamp.to()));
         match spec.unwrap_or(SpecId::FRONTIER) {
             // No setting gives the height of the merge, but blocks after it have no difficulty.

@@ -5,7 +5,7 @@ use std::{collections::HashMap, path::Path};
 
 use alloy_primitives::{Address, B256, Bytes, U256};
 use anyhow::Context;
-use axolotl_files::{FileError, remove_if_there};
+use axolotl_files::{FileError, remove_if_exists};
 use redb::{Database, ReadableTable, StorageError, Table, TableDefinition, WriteTransaction};
 use revm::{
     primitives::KECCAK_EMPTY,
@@ -13,7 +13,7 @@ use revm::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::import::accounts::Entry;
+use crate::import::accounts::OldStateEntry;
 
 /// The memory for database pages, including the pages of the open transaction.
 const CACHE_BYTES: usize = 64 << 20;
@@ -37,17 +37,17 @@ const CODE_PREFIX: u8 = 2;
 const POSITION_KEY: u8 = 3;
 
 /// The replay's file, with a write transaction that is always open.
-pub(super) struct Store {
+pub(super) struct ReplayStore {
     /// `None` only after a failed commit.
     transaction: Option<WriteTransaction>,
     database: Database,
     code_cache: CodeCache,
 }
 
-impl Store {
+impl ReplayStore {
     /// Replaces the file by an empty one.
     pub(super) fn create(path: &Path) -> anyhow::Result<Self> {
-        remove_if_there(path)?;
+        remove_if_exists(path)?;
         let database = Database::builder().set_cache_size(CACHE_BYTES).create(path);
         Self::of(database.with_context(|| format!("cannot create {}", path.display()))?)
     }
@@ -96,10 +96,10 @@ impl Store {
 #[derive(Default)]
 struct CodeCache {
     by_hash: HashMap<B256, Bytecode>,
-    bytes: usize,
+    total_bytes: usize,
 }
 
-/// Access to accounts, slots and code within the open transaction of a [`Store`].
+/// Access to accounts, slots and code within the open transaction of a [`ReplayStore`].
 pub(super) struct ReplayState<'a> {
     table: Table<'a, &'static [u8], &'static [u8]>,
     code_cache: &'a mut CodeCache,
@@ -170,12 +170,12 @@ impl ReplayState<'_> {
         let code = self.get(&key(CODE_PREFIX, hash), Bytes::copy_from_slice)?;
         let code = analysed(code.unwrap_or_default());
 
-        if self.code_cache.bytes >= CODE_CACHE_BYTES {
+        if self.code_cache.total_bytes >= CODE_CACHE_BYTES {
             *self.code_cache = CodeCache::default();
         }
         // Add a fixed cost for the map entry and the analysis. Otherwise the cache could hold
         // millions of tiny contracts.
-        self.code_cache.bytes += code.len() + 256;
+        self.code_cache.total_bytes += code.len() + 256;
         self.code_cache.by_hash.insert(hash, code.clone());
         Ok(code)
     }
@@ -201,15 +201,15 @@ impl ReplayState<'_> {
     }
 
     /// Adds an account or a slot of the genesis.
-    pub(super) fn add(&mut self, entry: Entry) -> Result<(), StorageError> {
+    pub(super) fn add(&mut self, entry: OldStateEntry) -> Result<(), StorageError> {
         match entry {
-            Entry::Account(old) => {
+            OldStateEntry::Account(old) => {
                 let info = AccountInfo::default()
                     .with_nonce(old.nonce)
                     .with_balance(old.balance);
                 self.set_account(old.address, &info.with_code(analysed(old.code)))
             }
-            Entry::Slot(address, slot, value) => self.set_slot(address, slot.into(), value),
+            OldStateEntry::Slot(address, slot, value) => self.set_slot(address, slot.into(), value),
         }
     }
 

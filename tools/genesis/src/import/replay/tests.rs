@@ -13,7 +13,7 @@ use crate::import::{
         IncompleteState,
         tests::support::{Kind, Known, Site},
     },
-    report::{MAX_PER_REASON, Report},
+    report::{ImportReport, MAX_PER_REASON},
     tests::Old,
 };
 
@@ -39,17 +39,17 @@ fn site(head: u64) -> Site {
     site
 }
 
-fn import(site: &Site) -> anyhow::Result<Report> {
+fn import(site: &Site) -> anyhow::Result<ImportReport> {
     Ok(site.run("chain.json", &["--from-rpc", &site.url])?.1)
 }
 
-fn rehearse(site: &Site) -> Report {
+fn rehearse(site: &Site) -> ImportReport {
     let flags = ["--from-rpc", &site.url, "--chain-id=5"];
     site.run("rehearsal.json", &flags).unwrap().1
 }
 
 #[test]
-fn a_default_node_gives_the_whole_state() {
+fn replaying_blocks_from_a_node_with_default_settings_rebuilds_the_whole_state() {
     for head in [ISTANBUL_HEAD, LONDON_HEAD] {
         let site = site(head);
         let report = import(&site).unwrap();
@@ -63,7 +63,7 @@ fn a_default_node_gives_the_whole_state() {
 }
 
 #[test]
-fn the_rehearsal_names_contract_and_cause_of_each_changed_outcome() {
+fn a_trial_import_reports_contract_and_cause_for_transactions_that_would_behave_differently() {
     let report = rehearse(&site(ISTANBUL_HEAD));
     assert!(report.to_string().contains("2,300 gas"));
     let comparison = report.replay.unwrap();
@@ -147,7 +147,7 @@ fn a_tight_gas_limit_is_distinguished_from_a_broken_contract() {
 }
 
 #[test]
-fn the_list_keeps_the_most_recent_contracts_of_each_cause() {
+fn the_report_of_changed_outcomes_keeps_only_the_most_recent_contracts_per_cause() {
     let mut comparison = Comparison::default();
     comparison.add(Some((Address::ZERO, Cause::Stipend)), 0, B256::ZERO);
     for block in 1..=200 {
@@ -180,7 +180,7 @@ fn the_import_continues_a_rehearsal_from_its_last_settled_block() {
 }
 
 #[test]
-fn with_finality_only_new_blocks_are_executed() {
+fn on_a_chain_with_instant_finality_the_import_replays_only_blocks_after_the_trial_import() {
     let mut site = site(ISTANBUL_HEAD);
     let signer = format!(
         "0x{}",
@@ -205,14 +205,14 @@ fn with_finality_only_new_blocks_are_executed() {
 }
 
 #[test]
-fn a_rehearsal_follows_a_chain_that_outruns_its_states() {
+fn a_trial_import_moves_to_the_new_head_if_the_node_prunes_the_state_being_read() {
     let site = site(ISTANBUL_HEAD);
     site.node().moves_to = Some((LONDON_HEAD, state(LONDON_HEAD)));
     assert_eq!(rehearse(&site).old_head.unwrap().number, LONDON_HEAD);
 }
 
 #[test]
-fn a_stale_or_corrupt_rehearsal_is_replayed() {
+fn stale_or_corrupt_data_of_a_trial_import_causes_a_replay_from_block_1() {
     type Spoil = fn(&mut Site);
     let spoilers: [Spoil; 2] = [
         |site| site.genesis["alloc"][Address::ZERO.to_string()] = json!({ "balance": "0x0" }),
@@ -247,7 +247,7 @@ fn the_first_block_that_differs_is_named_and_nothing_is_written() {
 }
 
 #[test]
-fn a_slot_that_no_block_reveals_names_its_contract() {
+fn a_storage_slot_that_replay_cannot_discover_fails_the_import_and_names_the_contract() {
     let mut site = site(ISTANBUL_HEAD);
     let untouched = address!("B4ECF11068814eBFc9FEA8f7697e3A03249C1835");
     site.genesis["alloc"][untouched.to_string()]["storage"] = Value::Null;

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn another_curve_is_refused() {
+fn a_genesis_with_a_curve_other_than_secp256k1_is_refused() {
     let with_curve = |curve| with_config(json!({ "qbft": {}, "ecCurve": curve }));
     let error = import(&with_curve("secp256r1").to_string(), None, &[]).unwrap_err();
     assert!(
@@ -14,16 +14,16 @@ fn another_curve_is_refused() {
     let usual = of(&with_curve("secp256k1"));
     assert_eq!(
         reason(&usual.report.unsupported, "config.ecCurve"),
-        Some(Reason::Same)
+        Some(FieldDeviationReason::Same)
     );
 }
 
 #[test]
 fn a_chain_that_lifted_the_gas_cap_stays_on_prague() {
     for (cap, osaka_time, expected) in [
-        (0, Value::Null, Reason::GasCapLifted),
-        (30_000_000, Value::Null, Reason::GasCapLifted),
-        (16_777_216, json!(0), Reason::GasCap),
+        (0, Value::Null, FieldDeviationReason::GasCapLifted),
+        (30_000_000, Value::Null, FieldDeviationReason::GasCapLifted),
+        (16_777_216, json!(0), FieldDeviationReason::GasCap),
     ] {
         let new = of(&with_config(
             json!({ "osakaTime": 0, "qbft": { "pertxgaslimit": cap } }),
@@ -56,7 +56,7 @@ fn an_unknown_setting_is_reported_at_any_depth() {
     for field in fields {
         assert_eq!(
             reason(&new.report.unsupported, field),
-            Some(Reason::Unknown),
+            Some(FieldDeviationReason::Unknown),
             "{field}"
         );
         assert!(warning.contains(field), "{warning}");
@@ -65,7 +65,7 @@ fn an_unknown_setting_is_reported_at_any_depth() {
 }
 
 #[test]
-fn free_gas_is_never_also_priced() {
+fn a_free_gas_chain_is_imported_with_a_zero_minimum_base_fee_and_no_notes_about_fees() {
     let london = json!({ "londonBlock": 0, "qbft": { "miningbeneficiary": B } });
     for (config, flags) in [
         (
@@ -82,10 +82,10 @@ fn free_gas_is_never_also_priced() {
         assert_eq!(*new.axolotl("baseFeeFloor"), 0);
 
         let priced = [
-            Reason::FeeMarket,
-            Reason::FixedFee,
-            Reason::FeeFloor,
-            Reason::BaseFees,
+            FieldDeviationReason::FeeMarket,
+            FieldDeviationReason::FixedFee,
+            FieldDeviationReason::FeeFloor,
+            FieldDeviationReason::BaseFees,
         ];
         for entry in new.report.differs.iter().chain(&new.report.unsupported) {
             assert!(
@@ -104,7 +104,7 @@ fn a_beneficiary_is_read_as_besu_reads_it() {
     let field = "config.qbft.miningbeneficiary";
     assert_eq!(
         reason(&zero.report.differs, field),
-        Some(Reason::ZeroBeneficiary)
+        Some(FieldDeviationReason::ZeroBeneficiary)
     );
 
     let transitions = json!({ "qbft": [{ "block": 500, "miningbeneficiary": B }] });
@@ -114,7 +114,7 @@ fn a_beneficiary_is_read_as_besu_reads_it() {
 }
 
 #[test]
-fn a_contract_with_besus_function_can_stay_in_force() {
+fn a_besu_account_permissioning_contract_stays_in_force_with_the_account_rules_flag() {
     let selector =
         &keccak256("transactionAllowed(address,address,uint256,uint256,uint256,bytes)")[..4];
     let mut genesis = with_config(json!({ "qbft": {} }));
@@ -137,12 +137,18 @@ fn a_contract_with_besus_function_can_stay_in_force() {
     let new = keeping(A).unwrap();
     assert_eq!(json!(new.genesis.axolotl().account_rules), json!(A));
     let of_contract = |contract: Address| reason(&new.report.differs, &format!("alloc.{contract}"));
-    assert_eq!(of_contract(A), Some(Reason::PermissioningKept));
-    assert_eq!(of_contract(B), Some(Reason::PermissioningIndirect));
+    assert_eq!(
+        of_contract(A),
+        Some(FieldDeviationReason::PermissioningKept)
+    );
+    assert_eq!(
+        of_contract(B),
+        Some(FieldDeviationReason::PermissioningIndirect)
+    );
 
     let typo = keeping(C).unwrap_err();
     assert!(
-        matches!(typo.downcast_ref(), Some(StateFault::NoRules(C))),
+        matches!(typo.downcast_ref(), Some(StateImportFault::NoRules(C))),
         "{typo:#}"
     );
 }

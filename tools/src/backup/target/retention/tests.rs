@@ -124,9 +124,9 @@ fn removed_names(backups: &[Backup], keep: usize, mutant: Mutant) -> Vec<String>
             .find(|one| one.manifest.name == manifest.name);
         backup.unwrap().is_intact || mutant == Mutant::DamageIgnored
     };
-    let retention = Retention {
-        keep: NonZeroUsize::new(keep).unwrap(),
-        force: mutant == Mutant::Forced,
+    let retention = BackupRetention {
+        backups_to_keep: NonZeroUsize::new(keep).unwrap(),
+        may_remove_last_copy: mutant == Mutant::Forced,
     };
 
     let surplus = retention.surplus(&manifests[0], &manifests[1..], is_intact);
@@ -178,7 +178,7 @@ fn simulate(seed: u64, mutant: Mutant) -> Result<(), Violation> {
 }
 
 #[test]
-fn keep_never_removes_the_last_copy_of_a_block() {
+fn backup_retention_never_removes_the_last_copy_of_a_block() {
     let number = |name: &str| std::env::var(name).ok()?.parse::<u64>().ok();
     for case in 0..number("AXOLOTL_CASES").unwrap_or(SEEDS) {
         let seed = number("AXOLOTL_SEED").unwrap_or(0).wrapping_add(case);
@@ -213,9 +213,9 @@ fn a_chain_that_prunes_keeps_only_the_backups_that_its_history_needs() {
     };
     let others: Vec<Manifest> = (0..10).rev().map(window).collect();
     let kept = |force| {
-        let retention = Retention {
-            keep: NonZeroUsize::MIN,
-            force,
+        let retention = BackupRetention {
+            backups_to_keep: NonZeroUsize::MIN,
+            may_remove_last_copy: force,
         };
         let surplus = retention.surplus(&window(10), &others, |_| true);
         let kept = surplus.into_iter().filter(|(_, needed)| needed.is_some());

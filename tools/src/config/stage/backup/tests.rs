@@ -16,7 +16,7 @@ fn an_unmounted_directory_or_a_bucket_without_credentials_is_refused() {
 }
 
 #[test]
-fn a_directory_with_other_files_is_not_shared() {
+fn a_backup_directory_that_holds_unrelated_files_is_refused_and_keeps_its_permissions() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path();
     fs::set_permissions(path, Permissions::from_mode(0o700)).unwrap();

@@ -7,7 +7,7 @@ fn read(line: &str) -> anyhow::Result<ParamsUpdate> {
 }
 
 #[test]
-fn values_are_read_with_units_and_as_they_are_shown() {
+fn parameter_values_parse_with_units_and_round_trip_through_their_printed_form() {
     let typed = format!(
         "gas-limit=0x1c9c380 max_block_bytes=4m max-transaction-bytes=256KiB max-code-bytes=49152 base-fee-floor=2gwei \
          min-block-interval=0 empty-block-interval=1m fee-recipient=none block-reward=1.5ether permissions={}",

@@ -174,7 +174,7 @@ impl Bench {
         let options = StorageOptions::default();
         let chain = Chain::open(dir.path(), spec, diff, options, &mut |_| {}).unwrap();
         let (log, report) = ConsensusLog::open(&data.consensus_dir()).unwrap();
-        assert!(report.damage.is_empty());
+        assert!(report.damaged_ranges.is_empty());
         let txpool = TxPool::new(Arc::clone(chain.spec()), TxPoolLimits::default());
         let previous = PreviousRunState::read(&data, &log, &chain).unwrap();
         let book = Arc::new(Mutex::new(PeerStatusData::at_startup(&previous, &chain)));
@@ -183,25 +183,25 @@ impl Bench {
             NetworkConfig {
                 key: key.clone(),
                 chain: chain.spec().chain,
-                listen: "127.0.0.1:0".parse().unwrap(),
-                advertise: Vec::new(),
-                max_block_bytes: chain.spec().max_block_bytes,
-                book: None,
-                agent: "axolotl/test".to_owned(),
+                listen_address: "127.0.0.1:0".parse().unwrap(),
+                advertised_addresses: Vec::new(),
+                max_block_bytes: chain.spec().initial_max_block_bytes,
+                peer_book_path: None,
+                agent_version: "axolotl/test".to_owned(),
             },
             Arc::new(move |peer: &PublicKey| {
                 let (head, facts) = (shown.head(), facts.lock());
                 PeerStatus {
                     chain: shown.spec().chain,
                     height: head.height(),
-                    oldest: Height(1),
-                    head: Hash(head.hash.0),
+                    oldest_height: Height(1),
+                    head_hash: Hash(head.hash.0),
                     epoch: head.validators.epoch(),
-                    sealed: facts.sealed_epoch,
-                    unfit: facts.is_unfit,
+                    sealed_epoch: facts.sealed_epoch,
+                    is_unfit: facts.is_unfit,
                     version: String::new(),
-                    highest_vote_of_you: facts.highest_votes.get(peer).cloned(),
-                    seal_of_you: facts.seal_notes.get(peer).cloned(),
+                    receiver_highest_vote: facts.highest_votes.get(peer).cloned(),
+                    receiver_seal: facts.seal_notes.get(peer).cloned(),
                 }
             }),
             &mut Registry::default(),
@@ -442,7 +442,7 @@ impl Bench {
             sealed_epoch: Epoch(0),
             ballot,
             head_height: Height(0),
-            head_hash: Hash(chain.spec().genesis_hash_block().0),
+            head_hash: Hash(chain.spec().genesis_block_hash().0),
             head_certificate: None,
             epoch_of_next_block: Epoch(0),
             lock: None,
@@ -532,7 +532,7 @@ impl Bench {
             let peers = here.peers();
             peers
                 .iter()
-                .any(|p| p.key == there.key() && p.connected && p.subscribed)
+                .any(|p| p.key == there.key() && p.is_connected && p.is_subscribed)
         };
         while !(reaches(one, two) && reaches(two, one)) {
             assert!(

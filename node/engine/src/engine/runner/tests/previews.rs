@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use alloy_primitives::{Address, B256};
 use axolotl_common::{Hash, PublicKey, Round};
 use axolotl_consensus::{ExecutionVerdict, MAX_PREVIEW_PARTS};
-use axolotl_ledger::{Block, BlockAttributes, ExecutedBlock, Tx, Unlimited};
+use axolotl_ledger::{Block, BlockAttributes, ExecutedBlock, NoTimeLimit, Tx};
 use bytes::Bytes;
 use proptest::{prelude::*, sample::Index};
 
@@ -73,15 +73,15 @@ fn transfer(from: u8, nonce: u64) -> Tx {
 
 fn build(bench: &Bench) -> ExecutedBlock {
     let attributes = BlockAttributes {
-        timestamp: unix_now_s(),
-        builder: leader(),
+        timestamp_secs: unix_now_s(),
+        builder_key: leader(),
         requests: Vec::new(),
     };
     // Every transaction depends on the ones before it, by its nonce and by the slot that it sets.
     let calls = (0..TRANSACTIONS as u64).map(|nonce| Call::store(0, nonce, nonce % 3, nonce));
     let mut source = List(calls.map(Call::sign).collect());
     let chain = &bench.runner.chain;
-    chain.build(attributes, &mut source, &Unlimited).unwrap()
+    chain.build(attributes, &mut source, &NoTimeLimit).unwrap()
 }
 
 /// Returns the honest parts of a block, and ends with an empty one as a leader may.
@@ -153,7 +153,7 @@ async fn check(bench: &mut Bench, block: &Block, time_limit: Duration) -> Execut
 }
 
 #[tokio::test]
-async fn the_check_of_a_block_that_arrived_in_parts_executes_nothing() {
+async fn a_block_streamed_completely_before_its_proposal_is_validated_without_executing_it_again() {
     for has_last_part in [true, false] {
         let mut bench = Bench::following(2).await;
         let block = build(&bench).block;
@@ -171,7 +171,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
     #[test]
-    fn no_parts_change_the_verdict_on_a_proposal(
+    fn faulty_block_chunks_streamed_before_a_proposal_do_not_change_whether_it_is_found_valid(
         transactions_per_part in 1..=TRANSACTIONS / 2,
         faults in prop::collection::vec(fault(), 0..3),
     ) {

@@ -59,8 +59,8 @@ fn a_transaction_is_dropped_for_using_too_much_cpu_time_but_kept_if_only_the_mac
             assert_eq!(txpool.is_heavy(&tx.hash()), is_heavy);
         }
         let attributes = BlockAttributes {
-            timestamp: 2,
-            builder: validator(),
+            timestamp_secs: 2,
+            builder_key: validator(),
             requests: Vec::new(),
         };
         let built = builder

@@ -63,7 +63,7 @@ fn locked(chain: &Chain) -> (AlloyBytes, SealStatementLock) {
     lock.proof_of_lock.signatures = [1, 5, 3]
         .map(|seed| (key(seed).public(), key(seed).sign(&vote)))
         .to_vec();
-    (block.bytes, lock)
+    (block.encoded_block, lock)
 }
 
 fn sync_blocks(chain: &Chain, from: u64) -> Vec<SyncBlock> {
@@ -75,7 +75,7 @@ fn sync_blocks(chain: &Chain, from: u64) -> Vec<SyncBlock> {
                 .iter()
                 .map(|record| (**record).clone())
                 .collect(),
-            block: raw.block,
+            encoded_block: raw.block,
             proof: raw.proof,
         })
         .collect()
@@ -215,7 +215,7 @@ fn an_invalid_epoch_record_is_blamed_on_its_sender_and_sync_continues_from_an_ho
         (
             "another adopted block",
             7,
-            |b| b.block = vec![0xc0; 9].into(),
+            |b| b.encoded_block = vec![0xc0; 9].into(),
             6,
         ),
         (
@@ -295,7 +295,10 @@ fn a_recovery_reports_the_new_epoch_once_and_a_block_decided_by_the_old_epoch_is
     grow_by(&old, 3, &[1, 2, 3]);
     let block = built(&old, block_txs(4), Vec::new());
     let certificate = decided(&old, &block, &[1, 2, 3]);
-    let fatal = worker.commit(certificate, &block.bytes).err().unwrap();
+    let fatal = worker
+        .commit(certificate, &block.encoded_block)
+        .err()
+        .unwrap();
     let is_fork = matches!(
         fatal,
         EngineError::Conflict(ChainConflict::DecidedByEndedEpoch { .. })

@@ -112,7 +112,7 @@ impl Scenario {
 }
 
 #[test]
-fn an_overdue_request_is_hedged_only_once_the_line_is_idle() {
+fn an_overdue_request_is_repeated_to_a_second_peer_only_once_the_network_link_is_idle() {
     let mut machine = SyncMachine::new(Height(0));
     machine.step(ms(0), status(peer(1), Height(100)));
     machine.step(ms(0), status(peer(2), Height(100)));
@@ -131,7 +131,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn a_node_behind_a_slow_line_catches_up_within_one_and_a_half_times_the_lines_time(
+    fn a_node_on_a_slow_link_catches_up_within_one_and_a_half_times_the_raw_transfer_time(
         line_speed in 30_000..500_000u64,
         peer_count in 1..8usize,
         block_bytes in prop_oneof![2_000..100_000u64, 100_000..8_000_000u64],
@@ -150,7 +150,7 @@ proptest! {
 
     /// The dripping peer reports first, and so gets the first ranges.
     #[test]
-    fn a_dripping_peer_delays_a_node_by_one_overdue_request(
+    fn a_peer_that_sends_very_slowly_delays_sync_by_at_most_about_one_request_timeout(
         drip_speed in 1..10_000u64,
         fast_peer_count in 1..4usize,
         block_bytes in 30_000..2_000_000u64,

@@ -53,7 +53,7 @@ fn lag_is_the_time_since_the_archive_was_last_complete() {
 }
 
 #[test]
-fn a_lasting_failure_warns_although_blocks_arrive() {
+fn a_lasting_archiver_failure_causes_a_warning_even_while_blocks_are_archived() {
     let mut archive = ArchiveLag::default();
     for (second, cause, warns) in [
         (0, Some("down"), false),
@@ -78,7 +78,7 @@ fn a_lasting_failure_warns_although_blocks_arrive() {
 }
 
 #[test]
-fn a_loss_lowers_the_restorable_height_and_warns_at_once() {
+fn losing_archived_blocks_lowers_the_restorable_height_and_warns_at_once() {
     let failed = |lost_from: Option<u64>| ArchiverReport {
         failure: Some("cause".to_owned()),
         first_unrestorable_block: lost_from.map(Height),
@@ -109,7 +109,7 @@ fn a_loss_lowers_the_restorable_height_and_warns_at_once() {
 }
 
 #[test]
-fn a_disowned_timeline_warns_until_that_archive_reports_no_mark() {
+fn a_chain_branch_marked_as_abandoned_warns_until_the_same_archive_drops_the_mark() {
     let timeline = Epoch(512);
     let about = |place: u8, disowned_timeline: Option<Epoch>| ArchiverReport {
         archive_identity: Some(BackupArchiveIdentity {

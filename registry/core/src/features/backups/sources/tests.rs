@@ -35,12 +35,12 @@ fn source_numbers(state: &Cluster, now: Now) -> Vec<u64> {
 }
 
 #[test]
-fn a_node_without_a_seat_is_the_first_source_and_the_leader_the_last() {
+fn backups_prefer_a_non_validator_as_their_source_and_use_the_leader_last() {
     assert_eq!(source_numbers(&led_by_node1(), AT), [5, 2, 3, 4, 1]);
 }
 
 #[test]
-fn other_owners_nodes_come_after_the_operators_own_leader() {
+fn backups_prefer_the_operators_own_node_even_as_leader_to_nodes_of_other_organisations() {
     let founder = |i| FoundingOwner {
         name: format!("org{i}").parse().unwrap(),
         key: key(100 + i).public(),
@@ -69,7 +69,7 @@ fn other_owners_nodes_come_after_the_operators_own_leader() {
 }
 
 #[test]
-fn a_stale_node_is_no_source_but_one_with_an_older_heartbeat_is() {
+fn a_lagging_node_is_no_backup_source_but_a_node_with_merely_an_older_heartbeat_is() {
     let mut state = led_by_node1();
     let (later, last) = (AT + 4 * SECOND, AT + 5 * SECOND);
     for i in 1..=4 {
@@ -81,14 +81,14 @@ fn a_stale_node_is_no_source_but_one_with_an_older_heartbeat_is() {
 }
 
 #[test]
-fn a_stale_node_is_a_source_when_no_other_is_left() {
+fn a_lagging_node_is_a_backup_source_when_no_other_node_is_left() {
     let mut state = led_by_node1();
     beat(&mut state, AT + 14 * SECOND, 5, 7);
     assert_eq!(source_numbers(&state, AT + 20 * SECOND), [5]);
 }
 
 #[test]
-fn the_published_address_of_a_source_follows_the_registered_one() {
+fn a_backup_sources_published_url_is_listed_after_its_registered_url_with_the_same_scheme() {
     let (mut state, label) = (state(4), NodeId::numbered(5));
     let mut record = NodeRecord::of_member(&member(5), 5);
     record.rpc_url = "https://node5:8545".to_owned();

@@ -15,7 +15,7 @@ use strum::{IntoStaticStr, VariantNames};
 
 use super::{QuorumMargin, has_target_nodes, planned_absences, raise};
 use crate::{
-    features::health::warnings::Warning,
+    features::health::warnings::OperatorWarning,
     mutant,
     types::{
         policy::{AlertPolicy, HealthConditionDeclaration},
@@ -76,15 +76,15 @@ pub enum ChainFault {
         nodes: Vec<NodeId>,
     },
     /// A node has failed.
-    NodeFailed(NodeDetail),
+    NodeFailed(NodeFaultDetail),
     /// A node's peers reach it, but its heartbeats do not reach the registry.
-    NodeUnreachable(NodeDetail),
+    NodeUnreachable(NodeFaultDetail),
     /// A node must not vote.
-    NodeUnfit(NodeDetail),
+    NodeUnfit(NodeFaultDetail),
     /// A validator's votes do not arrive.
-    NotVoting(NodeDetail),
+    NotVoting(NodeFaultDetail),
     /// A validator has signed conflicting messages.
-    Equivocating(NodeDetail),
+    Equivocating(NodeFaultDetail),
     /// A replica cannot use etcd.
     StoreUnavailable {
         /// The error.
@@ -101,7 +101,7 @@ pub enum ChainFault {
 
 /// What is wrong with one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct NodeDetail {
+pub struct NodeFaultDetail {
     node: NodeId,
     detail: String,
 }
@@ -118,7 +118,7 @@ impl ChainFault {
             voting,
             quorum: 3,
         };
-        let node = |detail: &str| NodeDetail {
+        let node = |detail: &str| NodeFaultDetail {
             node: NodeId::numbered(3),
             detail: detail.to_owned(),
         };
@@ -136,7 +136,7 @@ impl ChainFault {
                 })),
             critical("AxolotlQuorumLost").declare(&Self::QuorumLost(margin(2))),
             critical("AxolotlHealingBlocked").declare(&Self::HealingBlocked {
-                why: (&Warning::ShutDown).into(),
+                why: (&OperatorWarning::ShutDown).into(),
             }),
             critical("AxolotlMisbehavingValidator")
                 .with_delay_s(0)
@@ -314,7 +314,7 @@ fn of_spares(status: &StatusResponse) -> Option<HealthCondition> {
             node.is_approved_for_seat && matches!(node.role, Role::Learner | Role::Standby)
         })
         .count();
-    let code = Warning::SparesMissing {
+    let code = OperatorWarning::SparesMissing {
         ready,
         wanted,
         managed: true,
@@ -349,7 +349,7 @@ pub(super) fn of_nodes(status: &StatusResponse) -> Vec<HealthCondition> {
             continue;
         }
 
-        let node_detail = |detail: &str| NodeDetail {
+        let node_detail = |detail: &str| NodeFaultDetail {
             node: node.id.clone(),
             detail: detail.to_owned(),
         };

@@ -76,7 +76,7 @@ mod tests {
     use super::QuorumMargin;
 
     #[test]
-    fn a_margin_is_used_up_before_the_quorum_is_lost() {
+    fn the_fault_tolerance_margin_is_used_up_when_failures_leave_exactly_a_quorum() {
         let table = [
             ((4, 4, 3), true, false),
             ((4, 3, 3), true, true),

@@ -33,12 +33,12 @@ fn failed(status: &StatusResponse, check: StatusCheckStrictness) -> Vec<String> 
 }
 
 #[test]
-fn a_healthy_chain_has_no_condition() {
+fn a_healthy_chain_reports_no_health_problem() {
     assert_eq!(of(&status()), []);
 }
 
 #[test]
-fn healthy_nodes_do_not_make_up_for_missing_seats() {
+fn too_few_validators_fail_the_strict_check_even_if_all_nodes_are_healthy() {
     let mut status = status();
     status.quorum = 2;
     for node in status.nodes.values_mut().skip(2) {
@@ -52,7 +52,7 @@ fn healthy_nodes_do_not_make_up_for_missing_seats() {
 }
 
 #[test]
-fn a_halt_with_healthy_validators_is_no_lost_quorum() {
+fn a_halt_with_healthy_validators_is_reported_as_a_halt_and_not_as_a_lost_quorum() {
     let mut status = status();
     status.consensus_possible = false;
     status.healing_readiness.chain_halt = Some(Box::new(ChainHalt {
@@ -78,7 +78,7 @@ fn a_halted_upgrade_alerts() {
 }
 
 #[test]
-fn one_cause_raises_one_alert() {
+fn blocked_healing_is_only_informational_if_its_cause_already_raises_a_warning() {
     let mut status = status();
     status.healing_readiness.healing_blocked_by = vec![(&RegistryFenceReason::CutOff).into()];
     assert_eq!(of(&status)[0].severity, Severity::Critical);

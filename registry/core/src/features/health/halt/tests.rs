@@ -81,7 +81,7 @@ fn a_validator_that_crashes_on_a_full_disk_is_not_called_partitioned() {
 }
 
 #[test]
-fn a_spares_report_reveals_the_full_disk_of_silent_validators_on_its_machine() {
+fn a_standby_nodes_report_reveals_the_full_disk_of_silent_validators_on_its_machine() {
     on_halting_site(&[1, 1, 2, 3, 1], |site| {
         (1..=5).for_each(|node| report(site, node, "resources", resources(1 << 33)));
         site.pass(5);
@@ -95,7 +95,7 @@ fn a_spares_report_reveals_the_full_disk_of_silent_validators_on_its_machine() {
 }
 
 #[test]
-fn a_full_disk_is_reported_after_its_node_has_been_given_up() {
+fn a_full_disk_is_still_reported_after_its_node_has_hung_and_gone_silent() {
     on_halting_site(&[1, 2, 3, 4], |site| {
         report(site, 2, "resources", resources(0));
         report(
@@ -134,7 +134,7 @@ fn a_zone_with_a_registry_replica_is_not_reported_as_down() {
 }
 
 #[test]
-fn unfit_validators_are_not_among_those_to_start() {
+fn the_halt_advice_does_not_suggest_starting_validators_that_are_unfit_to_vote() {
     on_halting_site(&[1, 2, 3, 4], |site| {
         let unfit = || json!(Notice::new("unfit_lost_vote", "its log lacks a vote"));
         let lost = site.running.remove(&4).unwrap();

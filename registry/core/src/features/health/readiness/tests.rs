@@ -44,7 +44,7 @@ fn status_of(validators: &[u8], spares: &[u8], trust: FaultModel) -> StatusRespo
 }
 
 #[test]
-fn a_recovery_is_promised_only_with_enough_survivors_and_spares() {
+fn recovery_from_a_zone_loss_is_forecast_only_with_enough_surviving_validators_and_standbys() {
     let table: [(&[u8], &[u8], &[ZoneLossEffect]); 10] = [
         (&[1, 2, 3, 4], &[], &[Replacement; 4]),
         (
@@ -86,7 +86,7 @@ fn a_recovery_is_promised_only_with_enough_survivors_and_spares() {
 }
 
 #[test]
-fn a_failed_validator_without_a_spare_blocks_healing_and_uses_up_the_margin() {
+fn a_failed_validator_with_no_standby_blocks_healing_and_leaves_no_zone_failure_tolerated() {
     let mut disk = disk();
     let mut site = Site::start(&mut disk, ClusterRules::for_validators(4), &[1, 2, 3, 4]);
     assert_eq!(
@@ -105,7 +105,7 @@ fn a_failed_validator_without_a_spare_blocks_healing_and_uses_up_the_margin() {
 }
 
 #[test]
-fn replicas_and_etcd_members_are_placed_by_their_hosts() {
+fn the_zone_loss_forecast_locates_registry_replicas_and_etcd_members_by_host_name() {
     let mut disk = disk();
     let mut site = Site::start(
         &mut disk,
@@ -164,7 +164,7 @@ fn replicas_and_etcd_members_are_placed_by_their_hosts() {
 }
 
 #[test]
-fn a_registry_that_would_not_act_promises_no_recovery() {
+fn a_registry_that_is_shut_down_or_cannot_sign_forecasts_no_automatic_recovery() {
     type Fault = fn(&mut Site<'_>);
     let table: [(Fault, &str); 2] = [
         (
@@ -221,7 +221,7 @@ fn a_restarted_registry_waits_for_heartbeats_before_it_reports_a_lost_quorum() {
 }
 
 #[test]
-fn a_hand_started_spare_takes_a_seat_from_the_fullest_machine() {
+fn a_manually_started_standby_replaces_a_validator_on_the_machine_with_the_most_validators() {
     for spare_nodes in [0, 1] {
         let mut disk = disk();
         let mut site = Site::start(

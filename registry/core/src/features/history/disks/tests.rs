@@ -2,7 +2,7 @@ use super::*;
 use crate::{ClusterRules, stored::StoreContents};
 
 #[test]
-fn a_large_back_up_is_reported_before_the_cluster_refuses_it() {
+fn a_registry_backup_near_its_size_limit_causes_a_warning() {
     let state = KernelState::restored(
         StoreContents::default(),
         &ClusterRules::for_validators(4),

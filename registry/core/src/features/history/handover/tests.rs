@@ -43,7 +43,7 @@ fn report(state: &mut Cluster, i: u64) -> &mut Heartbeat {
 }
 
 #[test]
-fn a_node_that_leaves_runs_until_a_validator_has_its_pool() {
+fn a_departing_node_runs_until_a_validator_has_copied_its_transaction_pool() {
     let mut state = draining();
     let document = state
         .kernel
@@ -63,7 +63,7 @@ fn a_node_that_leaves_runs_until_a_validator_has_its_pool() {
         .store_genesis(document, next, &mut output());
     let is_stopped = |state: &Cluster| {
         !planning::observe(state, NOW, None)
-            .kernel
+            .observed_cluster
             .operator_removed_nodes
             .is_empty()
     };
@@ -75,7 +75,7 @@ fn a_node_that_leaves_runs_until_a_validator_has_its_pool() {
 }
 
 #[test]
-fn only_the_last_holder_of_old_state_is_warned_about() {
+fn a_departing_node_causes_a_warning_only_if_no_other_node_holds_its_historical_state() {
     let held = |(first, oldest)| StateHistoryReport {
         initial_state_height: Height(first),
         oldest_readable_state: Height(oldest),

@@ -77,7 +77,7 @@ impl Network {
             change(&mut data);
             data
         };
-        self.state.retention = Retention::restored(
+        self.state.retention = DataRetention::restored(
             numbers.iter().map(data),
             self.state.kernel.rules.replaced_validator_data_ttl,
             0,
@@ -104,14 +104,14 @@ impl Network {
     }
 
     fn erased(&self) -> Vec<NodeId> {
-        let places = expiry::kept_places(
+        let places = expiry::kept_instances(
             &self.state,
             &self.state.kernel.liveness_verdicts(self.now),
             self.now,
         );
         let erased = places
             .into_iter()
-            .filter(|place| place.step == Some(KeptStep::Erase));
+            .filter(|place| place.due_step == Some(KeptStep::Erase));
         erased.map(|place| place.label).collect()
     }
 
@@ -133,7 +133,7 @@ impl Network {
 }
 
 #[test]
-fn blocks_that_no_running_node_holds_are_missing_and_the_advice_names_a_holder() {
+fn blocks_that_no_running_node_holds_are_reported_missing_with_the_offline_node_that_has_them() {
     let mut network = Network::replaced();
     assert_eq!(network.copies(), [missing(blocks(1, 60), &[])]);
     network.beats[4].oldest_block = Height(1);
@@ -148,7 +148,7 @@ fn blocks_that_no_running_node_holds_are_missing_and_the_advice_names_a_holder()
 }
 
 #[test]
-fn only_trusted_and_intact_copies_count() {
+fn blocks_count_as_missing_unless_a_trusted_node_holds_them_intact() {
     let changes: [(Change, BlockRanges); 4] = [
         (
             |network| network.record(5).approval = SeatApproval::Undecided,
@@ -180,7 +180,7 @@ fn only_trusted_and_intact_copies_count() {
 }
 
 #[test]
-fn damage_and_pruning_on_purpose_are_not_missing_history() {
+fn a_damage_report_or_configured_pruning_causes_no_missing_history_warning() {
     let mut network = Network::replaced();
     for beat in &mut network.beats {
         (beat.block_retention, beat.configured_oldest_block) = (None, Some(Height(61)));
@@ -218,7 +218,7 @@ fn a_single_copy_is_a_condition_only_while_no_backfill_progresses() {
 }
 
 #[test]
-fn kept_data_is_probed_in_turn_and_read_until_a_node_has_its_blocks() {
+fn data_of_removed_nodes_is_probed_in_turn_and_served_until_a_node_has_the_missing_blocks() {
     let mut network = Network::replaced();
     network.keep(&[11, 12, 13, 14], |_| {});
     assert_eq!(network.copies(), [restoring(blocks(1, 60))]);
@@ -252,7 +252,7 @@ fn kept_data_is_probed_in_turn_and_read_until_a_node_has_its_blocks() {
 }
 
 #[test]
-fn blocks_below_a_lost_one_are_not_promised() {
+fn blocks_below_a_gap_in_a_removed_nodes_data_are_reported_as_missing_not_as_being_restored() {
     let mut network = Network::replaced();
     network.keep(&[11], |_| {});
     network.readers();
@@ -264,7 +264,7 @@ fn blocks_below_a_lost_one_are_not_promised() {
 }
 
 #[test]
-fn a_reader_that_is_silent_or_of_no_use_ends_the_promise() {
+fn blocks_are_reported_missing_if_the_reader_of_a_removed_nodes_data_is_silent_or_stalls() {
     let fault = |network: &Network| match &network.copies()[..] {
         [
             HistoryWarning::HistoryMissing {
@@ -295,7 +295,7 @@ fn a_reader_that_is_silent_or_of_no_use_ends_the_promise() {
 }
 
 #[test]
-fn an_accepted_loss_is_stored_covers_nothing_else_and_ends_when_the_blocks_return() {
+fn an_accepted_block_loss_is_stored_covers_only_missing_blocks_and_ends_when_they_return() {
     let mut network = Network::replaced();
     let mut out = EffectCollector::new(
         ClockReadings {
@@ -336,7 +336,7 @@ fn an_accepted_loss_is_stored_covers_nothing_else_and_ends_when_the_blocks_retur
 }
 
 #[test]
-fn expendable_data_yields_one_at_a_time_when_its_own_disk_has_no_room_for_a_node() {
+fn unneeded_data_of_removed_nodes_is_erased_one_by_one_when_its_disk_has_no_room_for_a_node() {
     let mut network = Network::replaced();
     network.keep(&[11, 12], |data| {
         (data.oldest, data.disk) = (Height(61), Some(7));
@@ -366,7 +366,7 @@ fn expendable_data_yields_one_at_a_time_when_its_own_disk_has_no_room_for_a_node
 }
 
 #[test]
-fn a_spare_copy_yields_to_a_successor_and_the_last_copy_never_does() {
+fn a_removed_nodes_data_is_erased_to_make_room_for_a_replacement_unless_it_is_the_last_copy() {
     let mut network = Network::replaced();
     network.keep(&[11], |data| data.disk = Some(7));
     network.report_disks(7, 100);

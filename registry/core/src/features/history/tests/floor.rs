@@ -8,7 +8,7 @@ use axolotl_common::{
 use super::{copies::blocks, *};
 use crate::{
     features::history::{
-        floor::{self, Floor},
+        floor::{self, HistoryFloorState},
         restoration::accept_loss,
         types::{Depth, StoredFloor},
         warnings::HistoryWarning,
@@ -64,7 +64,7 @@ impl Network {
 
     /// Reads the floor from the store again, as a start of the registry does.
     fn reload(&mut self) {
-        self.state.history_floor = Floor::restored(
+        self.state.history_floor = HistoryFloorState::restored(
             self.stored.block_retention_floor.clone(),
             self.stored.nodes.values(),
         );
@@ -76,7 +76,7 @@ impl Network {
         let mut operator = OperatorHandler {
             cluster: &mut self.state,
             recovery: &Recovery::new(StoreContents::default().recovery(), timings),
-            out: &mut out,
+            effects: &mut out,
         };
         operator
             .drain_or_delete(&NodeId::numbered(node), how)
@@ -137,7 +137,7 @@ fn the_blocks_of_a_full_node_are_missing_while_it_is_down() {
 }
 
 #[test]
-fn a_full_node_that_the_registry_has_forgotten_counts_until_another_succeeds_it() {
+fn a_forgotten_non_pruning_nodes_blocks_stay_required_until_another_node_takes_its_role() {
     let mut network = Network::mixed(None);
     network.state.kernel.nodes.forget(&NodeId::numbered(5));
     network.keep(&[5], |_| {});
@@ -154,7 +154,7 @@ fn a_full_node_that_the_registry_has_forgotten_counts_until_another_succeeds_it(
 }
 
 #[test]
-fn only_an_operator_raises_the_floor() {
+fn only_an_operators_decision_raises_the_oldest_height_that_the_cluster_must_keep() {
     let changes: [(Change, bool); 5] = [
         (|network| network.leave(5, DepartureKind::Drain), false),
         (
@@ -192,7 +192,7 @@ fn only_an_operator_raises_the_floor() {
 }
 
 #[test]
-fn the_node_with_the_highest_limit_sets_the_floor() {
+fn the_node_with_the_longest_retention_sets_the_oldest_height_that_the_cluster_must_keep() {
     let mut network = Network::mixed(Some(4_096));
     network.wait(20);
     network.reload();
@@ -200,7 +200,7 @@ fn the_node_with_the_highest_limit_sets_the_floor() {
 }
 
 #[test]
-fn a_chain_that_prunes_everywhere_misses_nothing_and_stops_writing() {
+fn if_all_nodes_prune_no_blocks_are_reported_missing_and_writes_to_the_registry_store_stop() {
     let mut network = Network::new(0);
     network.limit(5, 100, HISTORY_BLOCKS);
     network.advance(100);
@@ -222,7 +222,7 @@ fn a_chain_that_prunes_everywhere_misses_nothing_and_stops_writing() {
 }
 
 #[test]
-fn a_store_without_a_floor_takes_the_claims_of_its_records() {
+fn a_store_without_a_retention_requirement_derives_it_from_its_node_records() {
     let mut network = Network::mixed(None);
     let record = NodeRecord {
         keeps_all_blocks: true,
@@ -237,7 +237,7 @@ fn a_store_without_a_floor_takes_the_claims_of_its_records() {
 }
 
 #[test]
-fn a_restart_keeps_only_full_nodes_that_stood_beside_pruning_ones() {
+fn a_chain_restart_keeps_retention_requirements_only_of_non_pruning_nodes_among_pruning_ones() {
     let after_restart = |network: Network| {
         network
             .stored
@@ -276,7 +276,7 @@ fn nobody_is_advised_to_give_up_blocks_that_the_archive_can_return() {
 }
 
 #[test]
-fn the_archive_refutes_a_presumed_loss_but_not_an_accepted_one() {
+fn blocks_in_the_backup_archive_cancel_a_presumed_loss_but_not_one_that_an_operator_accepted() {
     let mut network = Network::replaced();
     network.accept(&blocks(1, 60));
     let mut out = network.output();

@@ -7,7 +7,7 @@ use axolotl_common::{
 use serde_json::json;
 
 use crate::inputs::{
-    Core,
+    RegistryCore,
     tests::{
         cluster::{Cluster, disk},
         *,
@@ -22,7 +22,7 @@ fn impact(longest_wait_ms: Option<u32>, complete: bool) -> Option<ClientImpact> 
 }
 
 #[test]
-fn a_restart_has_its_timeline_and_outlives_the_registry() {
+fn a_validator_restart_is_recorded_as_an_incident_whose_steps_survive_a_registry_restart() {
     let mut disk = disk();
     let mut cluster = Cluster::start(&mut disk);
     cluster.everybody(Some(9_000));
@@ -67,7 +67,7 @@ fn a_restart_has_its_timeline_and_outlives_the_registry() {
 }
 
 #[test]
-fn a_stall_before_the_detection_counts_and_an_idle_chain_has_none() {
+fn an_incidents_impact_includes_a_stall_before_its_detection_but_not_idle_time() {
     for wait in [Some(650), None] {
         let mut disk = disk();
         let mut cluster = Cluster::start(&mut disk);
@@ -84,7 +84,7 @@ fn a_stall_before_the_detection_counts_and_an_idle_chain_has_none() {
 }
 
 #[test]
-fn nothing_is_claimed_about_a_time_without_reports() {
+fn an_incidents_impact_is_unknown_after_lost_heartbeats_or_a_registry_restart() {
     let lose_heartbeats = |cluster: &mut Cluster<'_>| cluster.seq = cluster.seq.map(|seq| seq + 1);
     let interruptions: [fn(&mut Cluster<'_>); 2] =
         [lose_heartbeats, |cluster| cluster.restart_registry()];
@@ -103,7 +103,7 @@ fn nothing_is_claimed_about_a_time_without_reports() {
 }
 
 #[test]
-fn heartbeats_become_samples() {
+fn heartbeats_are_recorded_as_time_series_that_show_even_a_crash_between_two_samples() {
     let mut disk = disk();
     let mut cluster = Cluster::start(&mut disk);
     (0..3).for_each(|_| cluster.everybody(Some(40)));
@@ -133,7 +133,7 @@ fn silence_of_all_validators_opens_no_incident() {
     let mut disk = disk();
     let mut cluster = Cluster::start(&mut disk);
     (0..4).for_each(|_| cluster.round(&[]));
-    cluster.input(Core::wake);
+    cluster.input(RegistryCore::wake);
     let failed = cluster.events.iter().filter(|event| event.code == "failed");
     assert_eq!(failed.count(), usize::from(NODES));
     cluster.everybody(None);
@@ -141,7 +141,7 @@ fn silence_of_all_validators_opens_no_incident() {
 }
 
 #[test]
-fn an_epoch_that_the_log_lacks_is_announced_again() {
+fn the_current_epoch_is_logged_again_if_the_event_log_has_another_validator_set() {
     let mut disk = disk();
     let mut cluster = Cluster::start(&mut disk);
     let mut older = cluster.events[0].clone();

@@ -15,7 +15,7 @@ pub(super) const SAMPLES_PER_DAY: u64 = COARSE_ROWS * SAMPLES_PER_COARSE_ROW;
 
 /// Which rows are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Tier {
+pub(super) enum SampleResolution {
     /// Single samples of the last hour.
     Fine,
     /// Five minutes each, of the last day.
@@ -24,13 +24,13 @@ pub(super) enum Tier {
 
 /// How the samples of five minutes become one value.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Rollup {
+pub(super) enum SampleRollup {
     Mean,
     Max,
     Min,
 }
 
-impl Rollup {
+impl SampleRollup {
     fn of(self, values: impl Iterator<Item = u64>) -> Option<u64> {
         match self {
             Self::Max => values.max(),
@@ -46,9 +46,9 @@ impl Rollup {
 /// A number in 16 bits, as an 11-bit mantissa and a binary exponent: exact below 2,048, within 0.1%
 /// up to 2 × 10¹², and saturating above.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Packed(u16);
+struct PackedSample(u16);
 
-impl Packed {
+impl PackedSample {
     const MANTISSA_BITS: u32 = 11;
     const MAX_MANTISSA: u64 = (1 << Self::MANTISSA_BITS) - 1;
     /// The exponent 31 is left to [`Self::MISSING`].
@@ -72,30 +72,33 @@ impl Packed {
 
 /// A ring buffer of the newest rows, addressed by row number.
 #[derive(Debug)]
-struct Ring<const N: usize> {
-    rows: Box<[[Packed; N]]>,
-    newest: u64,
+struct SampleRing<const N: usize> {
+    rows: Box<[[PackedSample; N]]>,
+    newest_row_number: u64,
 }
 
-impl<const N: usize> Ring<N> {
+impl<const N: usize> SampleRing<N> {
     fn new(rows: u64) -> Self {
-        let rows = vec![[Packed::MISSING; N]; rows as usize].into();
-        Self { rows, newest: 0 }
+        let rows = vec![[PackedSample::MISSING; N]; rows as usize].into();
+        Self {
+            rows,
+            newest_row_number: 0,
+        }
     }
 
     /// Writes the newest row, or a later one. Rows that are skipped have no values.
-    fn put(&mut self, number: u64, row: [Packed; N]) {
+    fn put(&mut self, number: u64, row: [PackedSample; N]) {
         let length = self.rows.len() as u64;
-        for skipped in (self.newest + 1..number).take(self.rows.len()) {
-            self.rows[(skipped % length) as usize] = [Packed::MISSING; N];
+        for skipped in (self.newest_row_number + 1..number).take(self.rows.len()) {
+            self.rows[(skipped % length) as usize] = [PackedSample::MISSING; N];
         }
         self.rows[(number % length) as usize] = row;
-        self.newest = number;
+        self.newest_row_number = number;
     }
 
     fn get(&self, number: u64, column: usize) -> Option<u64> {
         let length = self.rows.len() as u64;
-        let age = self.newest.checked_sub(number)?;
+        let age = self.newest_row_number.checked_sub(number)?;
         if age >= length {
             return None;
         }
@@ -106,51 +109,57 @@ impl<const N: usize> Ring<N> {
 
 /// `N` measurements over a day. All memory is allocated at the start.
 #[derive(Debug)]
-pub(super) struct Series<const N: usize> {
-    fine: Ring<N>,
-    coarse: Ring<N>,
+pub(super) struct SampleSeries<const N: usize> {
+    fine_samples: SampleRing<N>,
+    coarse_rollups: SampleRing<N>,
 }
 
-impl<const N: usize> Series<N> {
+impl<const N: usize> SampleSeries<N> {
     /// Size of the rows.
-    pub(super) const BYTES: usize = (FINE_ROWS + COARSE_ROWS) as usize * size_of::<[Packed; N]>();
+    pub(super) const BYTES: usize =
+        (FINE_ROWS + COARSE_ROWS) as usize * size_of::<[PackedSample; N]>();
 
     pub(super) fn new() -> Self {
         Self {
-            fine: Ring::new(FINE_ROWS),
-            coarse: Ring::new(COARSE_ROWS),
+            fine_samples: SampleRing::new(FINE_ROWS),
+            coarse_rollups: SampleRing::new(COARSE_ROWS),
         }
     }
 
     /// Returns the number of the newest sample.
     pub(super) fn newest(&self) -> u64 {
-        self.fine.newest
+        self.fine_samples.newest_row_number
     }
 
     /// Adds a sample, and updates the row of its five minutes.
-    pub(super) fn put(&mut self, sample: u64, values: [Option<u64>; N], rollups: [Rollup; N]) {
-        self.fine.put(sample, values.map(Packed::new));
+    pub(super) fn put(
+        &mut self,
+        sample: u64,
+        values: [Option<u64>; N],
+        rollups: [SampleRollup; N],
+    ) {
+        self.fine_samples.put(sample, values.map(PackedSample::new));
 
         let row = sample / SAMPLES_PER_COARSE_ROW;
         let combined = std::array::from_fn(|column| {
             let samples = row * SAMPLES_PER_COARSE_ROW..=sample;
-            let values = samples.filter_map(|sample| self.fine.get(sample, column));
-            Packed::new(rollups[column].of(values))
+            let values = samples.filter_map(|sample| self.fine_samples.get(sample, column));
+            PackedSample::new(rollups[column].of(values))
         });
-        self.coarse.put(row, combined);
+        self.coarse_rollups.put(row, combined);
     }
 
     /// Returns one value of a row.
-    pub(super) fn get(&self, tier: Tier, row: u64, column: usize) -> Option<u64> {
+    pub(super) fn get(&self, tier: SampleResolution, row: u64, column: usize) -> Option<u64> {
         match tier {
-            Tier::Fine => self.fine.get(row, column),
-            Tier::Coarse => self.coarse.get(row, column),
+            SampleResolution::Fine => self.fine_samples.get(row, column),
+            SampleResolution::Coarse => self.coarse_rollups.get(row, column),
         }
     }
 
     /// Returns the size of the rows that are allocated.
     #[cfg(test)]
     pub(super) fn allocated(&self) -> usize {
-        size_of_val(&*self.fine.rows) + size_of_val(&*self.coarse.rows)
+        size_of_val(&*self.fine_samples.rows) + size_of_val(&*self.coarse_rollups.rows)
     }
 }

@@ -20,10 +20,10 @@ fn time_of(sample: u64) -> Now {
 }
 
 /// Takes a sample; the first `validators` of the nodes vote.
-fn take(samples: &mut Samples, sample: u64, beats: &[Heartbeat], validators: usize) {
+fn take(samples: &mut SampleHistory, sample: u64, beats: &[Heartbeat], validators: usize) {
     let at = time_of(sample);
     let reading = |(place, beat)| NodeReading {
-        beat,
+        heartbeat: beat,
         received_at: at,
         is_validator: place < validators,
         is_voting: place < validators,
@@ -35,11 +35,11 @@ fn take(samples: &mut Samples, sample: u64, beats: &[Heartbeat], validators: usi
 }
 
 fn shown(
-    samples: &Samples,
+    samples: &SampleHistory,
     range: SampleTimeRange,
     wanted: Option<&[NodeId]>,
 ) -> TimeSeriesResponse {
-    let now = time_of(samples.chain.newest());
+    let now = time_of(samples.chain_series.newest());
     let wall_ms = START_MS + now.as_millis() as u64;
     samples.shown(ClockReadings { now, wall_ms }, range, wanted)
 }
@@ -50,7 +50,7 @@ fn labels(numbers: Range<u64>) -> Vec<NodeId> {
 
 #[test]
 fn rates_are_the_median_of_the_validators_and_ignore_restarts() {
-    let mut samples = Samples::default();
+    let mut samples = SampleHistory::default();
     let mut beats: Vec<_> = (1..=3).map(beat).collect();
     for sample in 1..=3 {
         for beat in &mut beats {
@@ -85,8 +85,8 @@ fn rates_are_the_median_of_the_validators_and_ignore_restarts() {
 }
 
 #[test]
-fn a_day_is_kept_with_its_peaks_and_gaps() {
-    let mut samples = Samples::default();
+fn a_day_of_samples_is_kept_with_its_peaks_and_gaps() {
+    let mut samples = SampleHistory::default();
     let last = SAMPLES_PER_DAY + 10 * SAMPLES_PER_COARSE_ROW - 1;
     let paused = last - 59..last - 29;
     for sample in (1..=last).filter(|sample| !paused.contains(sample)) {
@@ -128,9 +128,9 @@ fn a_day_is_kept_with_its_peaks_and_gaps() {
 }
 
 #[test]
-fn the_largest_fleet_stays_within_the_bound_while_nodes_come_and_go() {
+fn samples_of_the_largest_cluster_stay_within_the_memory_limit_while_nodes_come_and_go() {
     const FLEET: usize = MAX_SAMPLED_NODES - EXTRA_NODES;
-    let mut samples = Samples::default();
+    let mut samples = SampleHistory::default();
     let mut beats: Vec<_> = (1..=FLEET as u64).map(beat).collect();
     let mut next = FLEET as u64;
     // Two days, in which a sample every 25 minutes finds eight nodes replaced.
@@ -141,9 +141,9 @@ fn the_largest_fleet_stays_within_the_bound_while_nodes_come_and_go() {
         }
         take(&mut samples, sample, &beats, MAX_MEMBERS);
         let of_nodes = samples.nodes.values().map(|node| node.series.allocated());
-        let bytes = samples.chain.allocated() + of_nodes.sum::<usize>();
+        let bytes = samples.chain_series.allocated() + of_nodes.sum::<usize>();
         assert!(bytes <= MAX_BYTES, "{bytes} bytes at sample {sample}");
-        assert!(samples.counters.len() <= MAX_MEMBERS);
+        assert!(samples.last_validator_counters.len() <= MAX_MEMBERS);
         let is_sampled = |beat: &Heartbeat| samples.nodes[&beat.node_id].series.newest() == sample;
         assert!(beats.iter().all(is_sampled), "at sample {sample}");
     }
@@ -158,8 +158,8 @@ fn the_largest_fleet_stays_within_the_bound_while_nodes_come_and_go() {
 }
 
 #[test]
-fn when_too_many_nodes_run_validators_come_first() {
-    let mut samples = Samples::default();
+fn validators_are_sampled_first_when_there_are_too_many_nodes_to_sample() {
+    let mut samples = SampleHistory::default();
     let most = MAX_SAMPLED_NODES as u64;
     let mut beats: Vec<_> = (1..=most + 5).map(beat).collect();
     take(&mut samples, 1, &beats, 0);
@@ -173,7 +173,7 @@ fn when_too_many_nodes_run_validators_come_first() {
 }
 
 #[test]
-fn base_fees_keep_three_digits_from_a_wei_to_an_ether() {
+fn sampled_base_fees_keep_three_significant_digits_from_a_wei_to_an_ether() {
     for (wei, error) in [
         (0, 0),
         (7, 0),
@@ -181,7 +181,7 @@ fn base_fees_keep_three_digits_from_a_wei_to_an_ether() {
         (1_500_000, 1_500),
         (10_u64.pow(18), 10_u64.pow(15)),
     ] {
-        let mut samples = Samples::default();
+        let mut samples = SampleHistory::default();
         take(
             &mut samples,
             1,

@@ -7,16 +7,16 @@ const COOL_DOWN: Duration = Duration::from_secs(60);
 
 fn rules(each: u32, max: usize) -> ObserverRules {
     ObserverRules {
-        min: 0,
-        max,
-        target: Some(LoadTarget::ReadsPerSecond(each)),
-        cool_down: COOL_DOWN,
+        min_observers: 0,
+        max_observers: max,
+        load_target: Some(LoadTarget::ReadsPerSecond(each)),
+        scale_down_delay: COOL_DOWN,
     }
 }
 
 /// Reviews a load once a second for this long; returns each number that was wanted, without repetitions.
 fn follow(
-    scaling: &mut Scaling,
+    scaling: &mut ObserverScaling,
     rules: &ObserverRules,
     now: &mut Now,
     seconds: u64,
@@ -33,8 +33,8 @@ fn follow(
 }
 
 #[test]
-fn observers_grow_with_the_load_and_shrink_after_it() {
-    let (rules, mut scaling, mut now) = (rules(50, 6), Scaling::default(), Now::ZERO);
+fn observers_are_added_when_the_load_rises_and_removed_after_it_falls() {
+    let (rules, mut scaling, mut now) = (rules(50, 6), ObserverScaling::default(), Now::ZERO);
     let mut follow = |seconds, load| follow(&mut scaling, &rules, &mut now, seconds, |_| load);
     assert_eq!(follow(120, 20), [0], "the validators bear it");
     assert_eq!(follow(4, 400), [0], "a burst");
@@ -50,20 +50,20 @@ fn observers_grow_with_the_load_and_shrink_after_it() {
 #[test]
 fn an_operator_sets_the_minimum_number_of_observers() {
     let rules = ObserverRules {
-        min: 1,
-        target: None,
+        min_observers: 1,
+        load_target: None,
         ..rules(50, 4)
     };
-    let (mut scaling, mut now) = (Scaling::restored(0, 3, &rules), Now::ZERO);
+    let (mut scaling, mut now) = (ObserverScaling::restored(0, 3, &rules), Now::ZERO);
     assert_eq!(follow(&mut scaling, &rules, &mut now, 99, |_| 999), [1]);
-    scaling.requested = 3;
+    scaling.requested_observers = 3;
     assert_eq!(follow(&mut scaling, &rules, &mut now, 99, |_| 0), [3]);
 }
 
 #[test]
 fn observers_running_at_startup_stay_until_the_load_is_known_to_be_low() {
     let (rules, mut now) = (rules(50, 6), Now::ZERO);
-    let mut scaling = Scaling::restored(0, 4, &rules);
+    let mut scaling = ObserverScaling::restored(0, 4, &rules);
     assert_eq!(follow(&mut scaling, &rules, &mut now, 60, |_| 60), [4]);
     assert_eq!(follow(&mut scaling, &rules, &mut now, 60, |_| 60), [4, 2]);
 }
@@ -71,14 +71,14 @@ fn observers_running_at_startup_stay_until_the_load_is_known_to_be_low() {
 proptest! {
     /// A load that moves within a fifth changes the number in one direction only.
     #[test]
-    fn load_around_a_threshold_makes_no_observers_come_and_go(
+    fn load_that_fluctuates_slightly_changes_the_observer_count_in_one_direction_only(
         least in 1..3_000_u64,
         each in 1..200_u32,
         present in 0..20_usize,
         steps in prop::collection::vec((0..=100_u64, 1..20_u64), 60),
     ) {
         let (rules, mut now) = (rules(each, 20), Now::ZERO);
-        let mut scaling = Scaling::restored(0, present, &rules);
+        let mut scaling = ObserverScaling::restored(0, present, &rules);
         let mut wanted = vec![scaling.wanted(&rules)];
         for (place, seconds) in steps {
             let load = least + least * place / 500;
@@ -90,20 +90,20 @@ proptest! {
 
     /// The bounds hold whatever happens, and a load that stays is borne, by no more observers than bear a quarter more.
     #[test]
-    fn the_number_stays_within_its_bounds_and_settles(
+    fn the_observer_count_stays_within_its_bounds_and_settles_under_a_steady_load(
         history in prop::collection::vec((any::<u64>(), 1..100_u64, 0..=9_usize), 0..20),
         load in 0..3_000_u64,
         each in 1..200_u32,
         min in 0..3_usize,
     ) {
-        let (rules, mut now) = (ObserverRules { min, ..rules(each, 9) }, Now::ZERO);
-        let mut scaling = Scaling::default();
+        let (rules, mut now) = (ObserverRules { min_observers: min, ..rules(each, 9) }, Now::ZERO);
+        let mut scaling = ObserverScaling::default();
         for (load, seconds, requested) in history {
-            scaling.requested = requested;
+            scaling.requested_observers = requested;
             let wanted = follow(&mut scaling, &rules, &mut now, seconds, |_| load);
             prop_assert!(wanted.iter().all(|count| (min..=9).contains(count)), "{wanted:?}");
         }
-        scaling.requested = 0;
+        scaling.requested_observers = 0;
         follow(&mut scaling, &rules, &mut now, 4 * COOL_DOWN.as_secs(), |_| load);
         let settled = follow(&mut scaling, &rules, &mut now, 600, |_| load);
         prop_assert_eq!(settled.len(), 1, "{:?}", settled);

@@ -18,19 +18,19 @@ use crate::{
 fn observed(world: &World, reads: &[u32], wanted: usize) -> PlanInput {
     let mut observed = world.observe();
     for (number, reads) in (5..).zip(reads) {
-        let mut place = observed.kernel.instances[0].clone();
+        let mut place = observed.observed_cluster.instances[0].clone();
         (place.label, place.node_number) = (NodeId::numbered(number), number);
         (place.created_by, place.has_or_gets_seat) = (InstanceOrigin::Registry, false);
-        observed.observers.present.push(Observer {
+        observed.observers.observers.push(Observer {
             label: place.label.clone(),
-            number,
+            node_number: number,
             is_ready: number > 5,
-            serves_history: false,
+            is_serving_scarce_blocks: false,
             reads_per_second: *reads,
         });
-        observed.kernel.instances.push(place);
+        observed.observed_cluster.instances.push(place);
     }
-    observed.observers.wanted = wanted;
+    observed.observers.desired_count = wanted;
     observed
 }
 
@@ -39,7 +39,7 @@ fn actions(world: &World, observed: &PlanInput) -> Vec<PlanAction> {
 }
 
 #[test]
-fn missing_observers_are_added_and_idle_ones_go_first() {
+fn missing_observers_are_added_and_the_least_busy_surplus_ones_are_removed_first() {
     let world = World::new(4, 10, true);
     let spawn = |have, wanted| PlanAction::Spawn {
         why: SpawnReason::Observers {
@@ -76,7 +76,7 @@ fn observers_are_not_scaled_while_a_validator_has_failed() {
     for (reads, wanted) in table {
         let mut observed = observed(&world, reads, wanted);
         assert_eq!(actions(&world, &observed).len(), 2);
-        observed.kernel.seats[3].condition = ValidatorCondition::Failed {
+        observed.observed_cluster.seats[3].condition = ValidatorCondition::Failed {
             why: NodeStateReason::HeartbeatOverdue,
             since: Now::ZERO,
             is_voting: false,
@@ -92,19 +92,19 @@ fn observers_are_not_scaled_while_a_validator_has_failed() {
 }
 
 #[test]
-fn an_observer_that_is_being_removed_or_has_a_seat_is_not_counted() {
+fn an_observer_that_is_being_removed_or_is_a_validator_is_not_counted_as_an_observer() {
     let world = World::new(4, 10, true);
     let mut observed = observed(&world, &[1, 1], 1);
-    observed.kernel.instances[4].removal_reason = Some(RemovalReason::Silent);
+    observed.observed_cluster.instances[4].removal_reason = Some(RemovalReason::Silent);
     let label = NodeId::numbered(5);
     let why = RemovalReason::Silent;
     assert_eq!(
         actions(&world, &observed),
         [PlanAction::Remove { label, why }]
     );
-    observed.kernel.instances[4].removal_reason = None;
-    observed.kernel.instances[4].has_or_gets_seat = true;
-    observed.observers.wanted = 0;
+    observed.observed_cluster.instances[4].removal_reason = None;
+    observed.observed_cluster.instances[4].has_or_gets_seat = true;
+    observed.observers.desired_count = 0;
     let label = NodeId::numbered(6);
     let why = RemovalReason::Surplus;
     assert_eq!(

@@ -10,7 +10,7 @@ use axolotl_common::{
 use crate::{
     Now,
     cluster::{Cluster, tests::*},
-    features::health::warnings::{self, Warning},
+    features::health::warnings::{self, OperatorWarning},
     kernel::discovery,
     planning,
     types::{
@@ -50,11 +50,11 @@ fn pass(state: &mut Cluster, now: Now, head: u64, of_spare: Option<u64>) -> Plan
 }
 
 fn shown(state: &Cluster, now: Now) -> SpareStatus {
-    status::status(state, now, status::Overview::default()).spares
+    status::status(state, now, status::StatusOverview::default()).spares
 }
 
 #[test]
-fn a_spare_stands_by_and_is_polled_while_it_is_not_ready() {
+fn a_spare_node_is_asked_for_faster_heartbeats_until_it_is_synced_and_ready() {
     let mut state = with_spare(true);
     let seen = |state: &Cluster, now| {
         let health = discovery::health(&state.kernel, now, &NodeId::numbered(5), true).unwrap();
@@ -164,7 +164,7 @@ fn a_spare_that_copies_contract_storage_has_not_stalled() {
 }
 
 #[test]
-fn spares_leave_the_space_of_one_node_on_a_shared_disk() {
+fn the_number_of_spare_nodes_is_limited_to_leave_room_for_one_more_node_on_a_shared_disk() {
     let table = [
         (true, 199, Some(0)),
         (true, 200, Some(1)),
@@ -190,18 +190,18 @@ fn spares_leave_the_space_of_one_node_on_a_shared_disk() {
             });
         }
         let limits = planning::observe(&state, AT + SECOND, None).spare_limits;
-        assert_eq!(limits.disk_room, expected, "{free} free");
+        assert_eq!(limits.spares_that_fit_on_disk, expected, "{free} free");
     }
 }
 
 #[test]
-fn a_spare_on_its_way_is_missing_only_where_operators_start_them() {
+fn a_syncing_spare_node_is_reported_as_missing_only_if_nodes_are_started_manually() {
     for managed in [true, false] {
         let mut state = with_spare(managed);
         assert_eq!(warnings::spare_warning(&state.kernel, AT), None);
         let now = AT + SECOND;
         pass(&mut state, now, 200, Some(100));
-        let missing = |wanted| Warning::SparesMissing {
+        let missing = |wanted| OperatorWarning::SparesMissing {
             ready: 0,
             wanted,
             managed,

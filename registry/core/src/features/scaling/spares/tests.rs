@@ -42,7 +42,7 @@ fn wait(world: &mut World, steps: u8) {
 
 /// Returns the numbers of the nodes that could take a seat.
 fn ready(world: &World) -> BTreeSet<u64> {
-    let candidates = world.observe().kernel.candidates.into_iter();
+    let candidates = world.observe().observed_cluster.candidates.into_iter();
     let ready = candidates.filter(|candidate| candidate.stage == CandidateStage::Ready);
     ready.map(|candidate| candidate.node_number).collect()
 }
@@ -61,18 +61,18 @@ fn spawn(have: usize, wanted: usize) -> PlanAction {
 
 fn upgrade_of(numbers: &[u64]) -> Option<Rollout> {
     Some(Rollout {
-        to_revive: Vec::new(),
-        awaits_blocks: false,
-        relapse: None,
+        nodes_to_revive: Vec::new(),
+        is_revival_unproven: false,
+        failed_revived_node: None,
         phase: UpgradePhase::Upgrading,
-        allow_stop: false,
-        turn: None,
-        others: numbers.iter().copied().map(NodeId::numbered).collect(),
+        may_stop_chain: false,
+        current_turn: None,
+        outdated_nodes: numbers.iter().copied().map(NodeId::numbered).collect(),
     })
 }
 
 #[test]
-fn a_spare_gets_the_seat_before_another_is_added() {
+fn a_spare_node_replaces_a_stopped_validator_before_a_new_spare_is_started() {
     // MAX_NODES leaves no room of its own.
     let mut world = with_spares(World::new(4, 4, false), 1);
     happen(&mut world, &Event::Stop(1)).unwrap();
@@ -89,14 +89,14 @@ fn a_spare_gets_the_seat_before_another_is_added() {
 }
 
 #[test]
-fn a_recovery_waits_for_no_new_node() {
+fn a_quorum_recovery_with_enough_spare_nodes_starts_no_new_node() {
     let mut world = with_spares(World::new(4, 10, false), 2);
     for place in [1, 2] {
         happen(&mut world, &Event::Stop(place)).unwrap();
     }
     world.now += STOP_GRACE;
     let mut observed = world.observe();
-    observed.kernel.recovery = Some(RecoveryProgress {
+    observed.observed_cluster.recovery = Some(RecoveryProgress {
         phase: RecoveryPhase::Surveying,
         summary: Notice::default(),
         members_of_record_in_locked_block: Vec::new(),
@@ -106,7 +106,7 @@ fn a_recovery_waits_for_no_new_node() {
 }
 
 #[test]
-fn scaling_uses_the_spares_and_keeps_their_number() {
+fn scaling_up_promotes_a_spare_node_and_the_configured_number_of_spares_is_maintained() {
     let mut world = with_spares(World::new(4, 5, false), 1);
     happen(&mut world, &Event::Scale(5)).unwrap();
     assert_eq!(world.pending, Some(vec![1, 2, 3, 4, 5]));
@@ -121,29 +121,45 @@ fn scaling_uses_the_spares_and_keeps_their_number() {
 }
 
 #[test]
-fn spares_are_added_when_nothing_is_in_the_way() {
+fn spare_nodes_are_added_only_as_far_as_disk_space_node_limits_and_pauses_allow() {
     type Obstacle = fn(&mut PlanInput);
     let mut world = World::new(4, 4, false);
     world.rules.spare_nodes = 2;
     let table: [(&str, Obstacle, usize); 9] = [
         ("nothing", |_| {}, 2),
-        ("a small disk", |o| o.spare_limits.disk_room = Some(1), 1),
-        ("a full disk", |o| o.spare_limits.disk_room = Some(0), 0),
-        ("another node", |o| o.kernel.living_node_count += 1, 1),
+        (
+            "a small disk",
+            |o| o.spare_limits.spares_that_fit_on_disk = Some(1),
+            1,
+        ),
+        (
+            "a full disk",
+            |o| o.spare_limits.spares_that_fit_on_disk = Some(0),
+            0,
+        ),
+        (
+            "another node",
+            |o| o.observed_cluster.living_node_count += 1,
+            1,
+        ),
         (
             "a refusal",
             |o| {
-                o.kernel.inhibitors.push(Inhibitor::CannotHeal {
+                o.observed_cluster.inhibitors.push(Inhibitor::CannotHeal {
                     fault: Default::default(),
                 });
             },
             0,
         ),
-        ("no runtime", |o| o.kernel.runtime_starts_nodes = false, 0),
+        (
+            "no runtime",
+            |o| o.observed_cluster.runtime_starts_nodes = false,
+            0,
+        ),
         (
             "a back-off",
             |o| {
-                o.kernel
+                o.observed_cluster
                     .inhibitors
                     .push(Inhibitor::SpawnPause { until: Now::MAX });
             },
@@ -152,7 +168,7 @@ fn spares_are_added_when_nothing_is_in_the_way() {
         (
             "a pause",
             |o| {
-                o.kernel
+                o.observed_cluster
                     .inhibitors
                     .push(Inhibitor::SpareMayReturn { until: Now::MAX });
             },
@@ -161,7 +177,7 @@ fn spares_are_added_when_nothing_is_in_the_way() {
         (
             "no contact",
             |o| {
-                o.kernel.inhibitors.push(Inhibitor::Contact {
+                o.observed_cluster.inhibitors.push(Inhibitor::Contact {
                     validators_heard_from: 0,
                     required_validators: 2,
                 });
@@ -190,7 +206,7 @@ fn a_stopped_spare_may_return_before_it_is_replaced() {
     assert_eq!(actions(&world, &observed), replaced);
     let until = Some(world.now + STOP_GRACE);
     observed
-        .kernel
+        .observed_cluster
         .inhibitors
         .extend(until.map(|until| Inhibitor::SpareMayReturn { until }));
     let planned = decide(&world.desired(), &observed, world.now);
@@ -220,7 +236,7 @@ fn a_ready_spare_is_upgraded_first_and_a_syncing_one_last() {
     ];
     for (stage, others, next) in table {
         let mut observed = world.observe();
-        observed.kernel.candidates[0].stage = stage.clone();
+        observed.observed_cluster.candidates[0].stage = stage.clone();
         observed.rollout = upgrade_of(others);
         let restart = |number| PlanAction::Upgrade(UpgradeStep::Restart(NodeId::numbered(number)));
         let expected = Vec::from_iter(next.map(restart));
@@ -229,7 +245,7 @@ fn a_ready_spare_is_upgraded_first_and_a_syncing_one_last() {
 }
 
 #[test]
-fn spares_are_spread_and_stay_so_when_there_are_too_many() {
+fn spare_nodes_are_spread_over_zones_and_stay_spread_when_a_surplus_one_is_removed() {
     let mut world = with_spares(World::in_zones(4, 10, &zones(4)), 3);
     let held = |world: &World| {
         let spares = ready(world).into_iter();
@@ -244,7 +260,7 @@ fn spares_are_spread_and_stay_so_when_there_are_too_many() {
 }
 
 #[test]
-fn the_next_spare_takes_a_seat_back_to_the_zone_that_lost_one() {
+fn after_a_replacement_the_next_spare_node_becomes_a_validator_in_the_zone_that_lost_one() {
     for victim in 0..4 {
         let mut world = with_spares(World::in_zones(4, 10, &zones(4)), 1);
         happen(&mut world, &Event::Stop(victim)).unwrap();
@@ -256,7 +272,7 @@ fn the_next_spare_takes_a_seat_back_to_the_zone_that_lost_one() {
 }
 
 #[test]
-fn a_voting_validator_is_moved_only_at_rest() {
+fn a_voting_validator_is_moved_to_another_zone_only_while_the_cluster_is_stable() {
     type Obstacle = fn(&mut PlanInput);
     let zones = zones(4);
     let mut world = with_spares(World::in_zones(4, 10, &zones), 1);
@@ -264,36 +280,43 @@ fn a_voting_validator_is_moved_only_at_rest() {
     world.nodes.get_mut(&5).unwrap().zone = Some(zones[3].clone());
     let table: [(&str, Obstacle, Option<u64>); 9] = [
         ("nothing", |_| {}, Some(4)),
-        ("it leads", |o| o.kernel.seats[3].is_leader = true, Some(3)),
+        (
+            "it leads",
+            |o| o.observed_cluster.seats[3].is_leader = true,
+            Some(3),
+        ),
         (
             "it is an archive",
-            |o| o.kernel.archive_nodes = [NodeId::numbered(4)].into(),
+            |o| o.observed_cluster.archive_nodes = [NodeId::numbered(4)].into(),
             Some(3),
         ),
         (
             "others run it",
-            |o| o.kernel.seats[3].instance_label = None,
+            |o| o.observed_cluster.seats[3].instance_label = None,
             Some(3),
         ),
         (
             "old reports",
-            |o| o.kernel.seats[0].was_recently_heard_from = false,
+            |o| o.observed_cluster.seats[0].was_recently_heard_from = false,
             None,
         ),
         ("an upgrade", |o| o.spare_limits.is_upgrading = true, None),
         (
             "no spares are kept",
-            |o| o.kernel.rules.spare_nodes = 0,
+            |o| o.observed_cluster.rules.spare_nodes = 0,
             None,
         ),
         (
             "the spare lags",
-            |o| o.kernel.candidates[0].stage = CandidateStage::NotReady(NodeStateReason::Behind),
+            |o| {
+                o.observed_cluster.candidates[0].stage =
+                    CandidateStage::NotReady(NodeStateReason::Behind);
+            },
             None,
         ),
         (
             "its zone has a validator",
-            |o| o.kernel.candidates[0].zone = o.kernel.seats[0].zone.clone(),
+            |o| o.observed_cluster.candidates[0].zone = o.observed_cluster.seats[0].zone.clone(),
             None,
         ),
     ];

@@ -12,8 +12,8 @@ fn stalls(mut spares: Spares, has_voted: bool, reviews: &[Review]) -> bool {
         let report = SpareReport {
             label: label.clone(),
             is_ready_or_upgrading: *is_ready_or_upgrading,
-            is_excused: false,
-            has_voted,
+            is_stall_excused: false,
+            was_validator: has_voted,
             height: height.map(Height),
         };
         spares.review(vec![report], TIMEOUT, Now::from_secs(*second));
@@ -48,7 +48,7 @@ fn a_spare_stalls_when_it_is_behind_and_does_not_advance() {
 }
 
 #[test]
-fn only_a_node_that_has_worked_stalls() {
+fn a_node_that_is_down_counts_as_stalled_only_if_it_is_not_new() {
     let down = [(1, false, None), (99, false, None)];
     assert!(!stalls(running(), false, &down), "a new node");
     assert!(stalls(running(), true, &down), "a former validator");

@@ -20,8 +20,8 @@ use axolotl_common::{
 
 use crate::{
     Now,
-    features::upgrades::{setting::ReleaseSetting, types::UpgradeChange},
-    inputs::Core,
+    features::upgrades::{setting::ReleaseSetting, types::UpgradeDecision},
+    inputs::RegistryCore,
     kernel::settings::CoreSettings,
     types::{
         call::{CallError, VerifiedCaller},
@@ -54,7 +54,7 @@ struct Process {
 }
 
 pub(super) struct Network {
-    core: Core,
+    core: RegistryCore,
     stored: StoreContents,
     n: u64,
     clock: Now,
@@ -100,12 +100,13 @@ fn settings(n: u64) -> CoreSettings {
     }
 }
 
-fn open(stored: &mut StoreContents, n: u64, number: u8) -> Core {
+fn open(stored: &mut StoreContents, n: u64, number: u8) -> RegistryCore {
     let at = ClockReadings {
         now: Now::ZERO,
         wall_ms: 1_000_000 * u64::from(number),
     };
-    let opened = Core::open(stored.clone(), settings(n), StartId([number; 16]), at).unwrap();
+    let opened =
+        RegistryCore::open(stored.clone(), settings(n), StartId([number; 16]), at).unwrap();
     settle(stored, opened)
 }
 
@@ -151,7 +152,10 @@ impl Network {
         network
     }
 
-    fn input<T>(&mut self, input: impl FnOnce(&mut Core, ClockReadings) -> InputOutcome<T>) -> T {
+    fn input<T>(
+        &mut self,
+        input: impl FnOnce(&mut RegistryCore, ClockReadings) -> InputOutcome<T>,
+    ) -> T {
         let at = ClockReadings {
             now: self.clock - self.started,
             wall_ms: 1_000_000 + self.clock.as_millis() as u64,
@@ -228,7 +232,7 @@ impl Network {
         let release = release.to_owned();
         let setting = ReleaseSetting {
             release,
-            is_current,
+            is_still_declared: is_current,
         };
         self.input(|core, at| core.runtime().declare_release(at, setting));
     }
@@ -238,7 +242,7 @@ impl Network {
         self.core.cluster().upgrades.proven()
     }
 
-    pub(super) fn change(&mut self, change: UpgradeChange) -> Result<String, CallError> {
+    pub(super) fn change(&mut self, change: UpgradeDecision) -> Result<String, CallError> {
         let answer = self.input(|core, at| core.admin().change_upgrade(at, change));
         answer.map(|answer| answer.code)
     }

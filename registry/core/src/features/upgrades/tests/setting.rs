@@ -1,6 +1,6 @@
 //! Upgrades that a changed setting starts.
 
-use super::{LONG, Network, UpgradeChange, UpgradePhase};
+use super::{LONG, Network, UpgradeDecision, UpgradePhase};
 
 fn declaring(n: u64) -> Network {
     let mut network = Network::new(n);
@@ -21,7 +21,7 @@ fn drift(network: &mut Network) -> Option<String> {
 }
 
 #[test]
-fn a_declared_release_is_rolled_out_once_even_if_an_outdated_replica_takes_over() {
+fn the_configured_release_is_rolled_out_once_even_if_an_outdated_registry_replica_takes_over() {
     let mut network = declaring(4);
     network.restart_registry();
     network.declare("good", true);
@@ -37,7 +37,7 @@ fn a_declared_release_is_rolled_out_once_even_if_an_outdated_replica_takes_over(
 }
 
 #[test]
-fn a_bad_declared_release_is_rolled_back_to_the_baseline_and_not_retried() {
+fn a_bad_configured_release_is_rolled_back_to_the_previous_one_and_not_retried() {
     let mut network = declaring(4);
     network.declare("crashes", true);
     run_to(&mut network, UpgradePhase::RolledBack);
@@ -54,7 +54,7 @@ fn a_bad_declared_release_is_rolled_back_to_the_baseline_and_not_retried() {
 }
 
 #[test]
-fn a_declared_release_never_stops_the_chain_and_yields_to_an_operators_upgrade() {
+fn a_configured_release_is_not_rolled_out_if_it_would_halt_the_chain_or_undo_a_manual_upgrade() {
     let mut network = declaring(3);
     network.declare("hangs", true);
     assert_eq!(network.phase(), None);
@@ -66,15 +66,15 @@ fn a_declared_release_never_stops_the_chain_and_yields_to_an_operators_upgrade()
 }
 
 #[test]
-fn a_declared_release_waits_for_an_open_upgrade_and_does_not_resume_a_paused_one() {
+fn a_configured_release_waits_for_an_unfinished_upgrade_and_does_not_resume_a_paused_one() {
     let mut network = declaring(4);
     network.upgrade("good", false).unwrap();
-    network.change(UpgradeChange::Pause).unwrap();
+    network.change(UpgradeDecision::Pause).unwrap();
     for release in ["good", "crashes"] {
         network.declare(release, true);
         assert_eq!(network.phase(), Some(UpgradePhase::Paused));
     }
-    network.change(UpgradeChange::Resume).unwrap();
+    network.change(UpgradeDecision::Resume).unwrap();
     run_to(&mut network, UpgradePhase::Completed);
     network.declare("crashes", true);
     assert_eq!(network.status().upgrade.unwrap().release, "crashes");

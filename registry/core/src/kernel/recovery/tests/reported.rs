@@ -27,7 +27,7 @@ fn report(record: &SignedRecord) -> RecoveryAnswer {
 }
 
 #[test]
-fn the_registry_keeps_a_nodes_recovery_draft_only_if_a_reported_record_gives_the_node_a_seat() {
+fn a_nodes_recovery_draft_is_kept_only_if_a_reported_epoch_record_makes_the_node_a_validator() {
     let (mut world, old) = (lost(4, 2), World::new(4));
     let record = recover(&mut world);
     let mut answers = CollectedRecoveryAnswers::default();

@@ -152,7 +152,7 @@ fn a_returning_quorum_cancels_a_recovery_and_a_new_epoch_lets_stopped_voters_vot
 
 /// An answer may be lost on its way: a node that is not known to have met this start is notified again.
 #[test]
-fn the_registry_introduces_itself_again_to_nodes_whose_answer_was_lost() {
+fn a_restarted_registry_announces_itself_again_to_nodes_whose_answer_was_lost() {
     let mut world = World::new(4);
     world.registry = Recovery::new(world.memory.clone(), crate::Timings::PRODUCTION);
     for _ in 0..30 {
@@ -251,7 +251,7 @@ fn accepting_data_loss_is_refused_unless_too_few_validators_survive() {
 }
 
 #[test]
-fn with_3f_plus_1_validators_a_recovery_that_tolerates_liars_needs_a_quorum_of_survivors() {
+fn with_3f_plus_1_validators_a_byzantine_tolerant_recovery_needs_a_quorum_of_survivors() {
     let never: Vec<usize> = (1..=10)
         .filter(|n| {
             FaultModel::Byzantine.required_survivors(QuorumRule::Byzantine, *n)
@@ -278,7 +278,7 @@ fn a_recovery_finalises_the_block_that_a_survivor_locked_in_the_latest_round() {
 }
 
 #[test]
-fn a_recovery_that_tolerates_liars_needs_extra_survivors_unless_the_operator_waives_them() {
+fn a_byzantine_tolerant_recovery_needs_extra_survivors_unless_the_operator_waives_them() {
     for (s, by_itself) in [(2, false), (3, true)] {
         let mut world = lost(5, s);
         world.trust = FaultModel::Byzantine;

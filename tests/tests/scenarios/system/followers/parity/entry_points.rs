@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use anyhow::ensure;
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_tests::{
     Cluster,
     cluster::{CALL, START},
@@ -45,10 +45,10 @@ impl Settings {
 
 /// A gateway, its follower, a follower of that one, and a gateway over both followers.
 pub(super) struct EntryPoints {
-    gateway: JsonRpc,
+    gateway: JsonRpcClient,
     follower: Follower,
     pub(super) second_tier: Follower,
-    gateway_over_followers: JsonRpc,
+    gateway_over_followers: JsonRpcClient,
 }
 
 impl EntryPoints {
@@ -87,7 +87,7 @@ impl EntryPoints {
     }
 
     /// Returns them with their names, in the order that `tests/parity` expects.
-    pub(super) fn all(&self) -> [(&'static str, &JsonRpc); Self::COUNT] {
+    pub(super) fn all(&self) -> [(&'static str, &JsonRpcClient); Self::COUNT] {
         [
             ("the gateway", &self.gateway),
             ("the follower", self.follower.client()),
@@ -105,7 +105,7 @@ impl EntryPoints {
     /// where a suite fails show which part is at fault.
     pub(super) async fn run(
         &self,
-        mut suite: impl AsyncFnMut(&JsonRpc) -> anyhow::Result<()>,
+        mut suite: impl AsyncFnMut(&JsonRpcClient) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
         let mut failures = Vec::new();
         for (name, client) in self.all() {
@@ -124,7 +124,7 @@ impl EntryPoints {
 async fn start_gateway(
     cluster: &mut Cluster,
     settings: &[(&'static str, String)],
-) -> anyhow::Result<JsonRpc> {
+) -> anyhow::Result<JsonRpcClient> {
     let port = free_port()?;
     let settings = Vec::from_iter(settings.iter().map(|(name, value)| (*name, value.as_str())));
     cluster.spawn_gateway(port, &settings)?;
@@ -139,7 +139,7 @@ async fn start_gateway(
     })
     .await?;
 
-    JsonRpc::new(&url, CALL)
+    JsonRpcClient::new(&url, CALL)
 }
 
 async fn start_follower(

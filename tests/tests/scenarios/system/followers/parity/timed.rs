@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use alloy_primitives::U256;
 use anyhow::{Context, ensure};
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_common::genesis::DEV_CHAIN_ID;
 use axolotl_tests::{
     application::Application,
@@ -19,11 +19,11 @@ const TRANSFERS: usize = 41;
 const MAX_ADDED: Duration = Duration::from_millis(30);
 
 /// Returns the median time that web3.py needs to read its nonce, send a transfer and get the receipt.
-async fn median_transfer_time(entry_point: &JsonRpc) -> anyhow::Result<Duration> {
+async fn median_transfer_time(entry_point: &JsonRpcClient) -> anyhow::Result<Duration> {
     let account = Application::funded(entry_point).await?.account;
     let http = axolotl_service::http_client::builder();
     let http = http.no_proxy().user_agent("web3.py/7.13.0").timeout(CALL);
-    let web3 = JsonRpc::over(http.build()?, entry_point.url())?;
+    let web3 = JsonRpcClient::with_http_client(http.build()?, entry_point.url())?;
 
     let mut times = Vec::new();
     for _ in 0..TRANSFERS {

@@ -3,8 +3,8 @@
 use alloy_primitives::{Address, U256};
 use anyhow::{Context, ensure};
 use axolotl_client::{
-    accounts::{Account, Signed},
-    json_rpc::{JsonRpc, RpcError, quantity},
+    accounts::{SignedTransaction, SigningAccount},
+    json_rpc::{JsonRpcClient, RpcError, quantity},
 };
 use axolotl_common::genesis::DEV_CHAIN_ID;
 use axolotl_tests::{
@@ -23,7 +23,7 @@ use tokio_tungstenite::{connect_async, tungstenite::Message};
 const IN_A_ROW: u64 = 8;
 const PAYEE: Address = Address::repeat_byte(0x7e);
 
-fn transfer(account: &Account, nonce: u64, wei: u64) -> Signed {
+fn transfer(account: &SigningAccount, nonce: u64, wei: u64) -> SignedTransaction {
     account.transfer(DEV_CHAIN_ID, nonce, PAYEE, U256::from(wei), FEES)
 }
 
@@ -38,7 +38,7 @@ fn answer_to(answers: &[Value], id: u64) -> anyhow::Result<&Value> {
 }
 
 /// Waits for the receipt of a successful transfer.
-async fn mined(node: &JsonRpc, signed: &Signed) -> anyhow::Result<Value> {
+async fn mined(node: &JsonRpcClient, signed: &SignedTransaction) -> anyhow::Result<Value> {
     let receipt = wait::until("a receipt", START, async || {
         let receipt = node.by_hash("eth_getTransactionReceipt", signed.hash);
         receipt.await?.context("none yet")
@@ -48,7 +48,10 @@ async fn mined(node: &JsonRpc, signed: &Signed) -> anyhow::Result<Value> {
     Ok(receipt)
 }
 
-async fn sends_in_a_row(entry_point: &JsonRpc, account: &Account) -> anyhow::Result<()> {
+async fn sends_in_a_row(
+    entry_point: &JsonRpcClient,
+    account: &SigningAccount,
+) -> anyhow::Result<()> {
     let mut sent = Vec::new();
     for expected in 0..IN_A_ROW {
         let nonce = entry_point.pending_nonce(account.address()).await?;
@@ -69,7 +72,10 @@ async fn sends_in_a_row(entry_point: &JsonRpc, account: &Account) -> anyhow::Res
     Ok(())
 }
 
-async fn sees_a_nonce_gap(entry_point: &JsonRpc, account: &Account) -> anyhow::Result<()> {
+async fn sees_a_nonce_gap(
+    entry_point: &JsonRpcClient,
+    account: &SigningAccount,
+) -> anyhow::Result<()> {
     let (first, second) = (transfer(account, 0, 1), transfer(account, 1, 1));
     entry_point.send_raw(&second.raw).await?;
     let sender = json!([account.address()]);
@@ -91,9 +97,9 @@ async fn sees_a_nonce_gap(entry_point: &JsonRpc, account: &Account) -> anyhow::R
 
 /// `used` has a nonce that is taken.
 async fn is_refused_as_by_the_node(
-    entry_point: &JsonRpc,
-    node: &JsonRpc,
-    used: &Signed,
+    entry_point: &JsonRpcClient,
+    node: &JsonRpcClient,
+    used: &SignedTransaction,
 ) -> anyhow::Result<()> {
     let refusal = entry_point.send_raw(&used.raw).await;
     ensure!(
@@ -107,9 +113,9 @@ async fn is_refused_as_by_the_node(
 
 /// Mixes local calls, forwarded ones, and a forwarded one that is refused.
 async fn sends_a_batch(
-    entry_point: &JsonRpc,
-    account: &Account,
-    used: &Signed,
+    entry_point: &JsonRpcClient,
+    account: &SigningAccount,
+    used: &SignedTransaction,
 ) -> anyhow::Result<()> {
     let signed = transfer(account, 0, 1);
     let batch = json!([
@@ -133,7 +139,10 @@ async fn sends_a_batch(
     mined(entry_point, &signed).await.map(drop)
 }
 
-async fn sends_and_waits(entry_point: &JsonRpc, account: &Account) -> anyhow::Result<()> {
+async fn sends_and_waits(
+    entry_point: &JsonRpcClient,
+    account: &SigningAccount,
+) -> anyhow::Result<()> {
     let signed = transfer(account, 0, 1);
     let method = "eth_sendRawTransactionSync";
     let receipt = entry_point.call(method, json!([signed.raw])).await?;
@@ -144,9 +153,9 @@ async fn sends_and_waits(entry_point: &JsonRpc, account: &Account) -> anyhow::Re
 
 /// A transfer that is sent to the node shows in the entry point's subscriptions and in its pending filter.
 async fn is_notified(
-    entry_point: &JsonRpc,
-    node: &JsonRpc,
-    account: &Account,
+    entry_point: &JsonRpcClient,
+    node: &JsonRpcClient,
+    account: &SigningAccount,
 ) -> anyhow::Result<()> {
     let filter = entry_point.call("eth_newPendingTransactionFilter", json!([]));
     let filter = filter.await?;
@@ -194,7 +203,7 @@ async fn is_notified(
 }
 
 /// Checks that a wallet works at an entry point as it does at `node`, a validator.
-pub(super) async fn works(entry_point: &JsonRpc, node: &JsonRpc) -> anyhow::Result<()> {
+pub(super) async fn works(entry_point: &JsonRpcClient, node: &JsonRpcClient) -> anyhow::Result<()> {
     let new_account = async || anyhow::Ok(Application::funded(entry_point).await?.account);
 
     let sender = new_account().await?;

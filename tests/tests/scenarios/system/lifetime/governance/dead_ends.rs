@@ -2,7 +2,7 @@
 
 use alloy_primitives::{Address, B256};
 use anyhow::{Context, ensure};
-use axolotl_client::{accounts::Account, json_rpc::JsonRpc};
+use axolotl_client::{accounts::SigningAccount, json_rpc::JsonRpcClient};
 use axolotl_common::registry_api::{GovernanceProposalState::*, NodeSelfStatus, PastEpochChange};
 use serde_json::json;
 
@@ -39,7 +39,8 @@ async fn own_status(site: &Site, unit: usize) -> anyhow::Result<NodeSelfStatus> 
 }
 
 #[tokio::test]
-async fn a_proposal_survives_routine_operations() -> anyhow::Result<()> {
+async fn a_governance_proposal_keeps_its_approvals_through_a_power_cut_and_routine_operations()
+-> anyhow::Result<()> {
     let mut site = Site::start(consortium(0)).await?;
     site.operate("params set gas-limit=30000000 base-fee-floor=18ether")
         .await?;
@@ -145,7 +146,7 @@ async fn a_proposal_survives_routine_operations() -> anyhow::Result<()> {
 }
 
 async fn role_at(site: &Site, url: &str, account: Address) -> anyhow::Result<B256> {
-    let node = JsonRpc::over(site.http.clone(), url)?;
+    let node = JsonRpcClient::with_http_client(site.http.clone(), url)?;
     let slot = json!([
         axolotl_ledger::permissions::PERMISSIONS_ADDRESS,
         account.into_word(),
@@ -155,7 +156,8 @@ async fn role_at(site: &Site, url: &str, account: Address) -> anyhow::Result<B25
 }
 
 #[tokio::test]
-async fn a_withdrawal_holds_and_a_mistyped_administrator_is_replaced() -> anyhow::Result<()> {
+async fn a_withdrawn_proposal_refuses_late_approvals_and_a_mistyped_administrator_is_replaced()
+-> anyhow::Result<()> {
     let mut site = Site::start(Deployment {
         offline: true,
         ..consortium(0)
@@ -183,8 +185,8 @@ async fn a_withdrawal_holds_and_a_mistyped_administrator_is_replaced() -> anyhow
     ensure!(newest(&site).await?.state == Withdrawing && site.status().await?.owners.len() == 4);
 
     let (right, wrong) = (
-        Account::dev(0).address(),
-        Account::dev(0).address() ^ Address::with_last_byte(1),
+        SigningAccount::dev(0).address(),
+        SigningAccount::dev(0).address() ^ Address::with_last_byte(1),
     );
     let set = |list: String| {
         format!(
@@ -206,7 +208,7 @@ async fn a_withdrawal_holds_and_a_mistyped_administrator_is_replaced() -> anyhow
     let send = format!("{REMOTE} send --dev 0 {wrong} 1");
     let sender = right.to_string();
     eventually("the lock-out", || site.shell.refused(&send, &sender)).await?;
-    let stranger = Account::dev(1).address();
+    let stranger = SigningAccount::dev(1).address();
     site.shell
         .refused(
             &set(format!("{right},-{stranger}")),
@@ -243,7 +245,8 @@ async fn are_cut_off(site: &Site, units: &[usize]) -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn leaving_ends_access() -> anyhow::Result<()> {
+async fn the_nodes_of_an_organisation_that_leaves_the_consortium_are_banned() -> anyhow::Result<()>
+{
     let mut site = Site::start(consortium(2)).await?;
     let (nodes, status) = (site.all(Kind::Node), site.status().await?);
     // Every node names every other one in its own settings, which a bar overrides.

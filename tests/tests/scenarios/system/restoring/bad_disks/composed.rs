@@ -333,7 +333,8 @@ async fn seven_validators_survive_random_fault_sequences() -> anyhow::Result<()>
 }
 
 #[tokio::test]
-async fn a_lost_block_costs_no_state_that_cannot_be_rebuilt() -> anyhow::Result<()> {
+async fn a_chain_without_early_history_survives_all_validators_losing_their_last_block()
+-> anyhow::Result<()> {
     let loss = DiskLoss::Tails {
         nodes: 4,
         percent: 0,
@@ -347,7 +348,8 @@ async fn a_lost_block_costs_no_state_that_cannot_be_rebuilt() -> anyhow::Result<
 }
 
 #[tokio::test]
-async fn a_snapshot_from_before_a_recovery_does_not_recover_again() -> anyhow::Result<()> {
+async fn a_deployment_reverted_to_a_disk_snapshot_from_before_a_recovery_does_not_repeat_it()
+-> anyhow::Result<()> {
     let loss = DiskLoss::Revert {
         nodes: 4,
         with_registry: true,
@@ -360,12 +362,14 @@ async fn a_snapshot_from_before_a_recovery_does_not_recover_again() -> anyhow::R
 }
 
 #[tokio::test]
-async fn a_snapshot_with_memory_raises_an_alarm_and_spares_the_archive() -> anyhow::Result<()> {
+async fn resuming_a_deployment_from_an_old_vm_snapshot_raises_an_alarm_and_keeps_the_archive_intact()
+-> anyhow::Result<()> {
     scripted(Story::of_four(&[Era::Snapshot], DiskLoss::RevertWithMemory)).await
 }
 
 #[tokio::test]
-async fn a_lost_tail_is_regained_across_a_recovery() -> anyhow::Result<()> {
+async fn recent_blocks_lost_from_every_block_log_are_regained_on_a_chain_that_had_a_recovery()
+-> anyhow::Result<()> {
     for is_clean in [false, true] {
         let loss = DiskLoss::Tails {
             nodes: 4,
@@ -384,7 +388,8 @@ async fn a_lost_tail_is_regained_across_a_recovery() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn a_successor_fetches_all_that_is_left_of_the_history() -> anyhow::Result<()> {
+async fn a_replacement_validator_fetches_all_remaining_blocks_when_no_node_has_the_earliest_ones()
+-> anyhow::Result<()> {
     let loss = DiskLoss::Tails {
         nodes: 1,
         percent: 0,
@@ -398,7 +403,8 @@ async fn a_successor_fetches_all_that_is_left_of_the_history() -> anyhow::Result
 }
 
 #[tokio::test]
-async fn an_old_store_replaces_a_validator_that_it_never_started() -> anyhow::Result<()> {
+async fn a_registry_reverted_to_an_older_database_replaces_a_validator_that_it_never_started()
+-> anyhow::Result<()> {
     let loss = DiskLoss::Revert {
         nodes: 6,
         with_registry: true,

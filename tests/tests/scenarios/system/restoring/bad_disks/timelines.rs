@@ -10,7 +10,8 @@ use super::{
 };
 
 #[tokio::test]
-async fn an_old_site_is_held_until_the_timeline_of_a_drill_is_disowned() -> anyhow::Result<()> {
+async fn the_original_deployment_refuses_to_run_until_the_archive_branch_of_a_test_restore_is_disowned()
+-> anyhow::Result<()> {
     let mut site = Site::new(4, TO_DIRECTORY).await?;
     let shell = &site.shell;
     shell.archived(site.last_block()).await?;
@@ -70,7 +71,8 @@ async fn an_old_site_is_held_until_the_timeline_of_a_drill_is_disowned() -> anyh
 }
 
 #[tokio::test]
-async fn a_registry_from_an_older_backup_is_not_mistaken_for_an_old_site() -> anyhow::Result<()> {
+async fn reverting_only_the_registry_to_an_older_backup_raises_no_fork_or_stale_disk_alarm()
+-> anyhow::Result<()> {
     let mut site = Site::start(4, TO_DIRECTORY).await?;
     site.shell.run("nodes drain node2").await?;
     site.transfer(2, 0).await?;

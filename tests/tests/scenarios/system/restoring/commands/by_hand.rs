@@ -4,7 +4,7 @@ use std::{fs, time::Duration};
 
 use anyhow::{Context, ensure};
 use axolotl_chain::MIN_RETAINED_BLOCKS;
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_common::registry_api::{NodeStatus, Role, StatusResponse};
 use axolotl_tests::{
     Dice,
@@ -39,7 +39,7 @@ struct Identity {
 /// A node, and how it is started.
 pub(super) struct Machine {
     pub(super) label: String,
-    pub(super) client: JsonRpc,
+    pub(super) client: JsonRpcClient,
     /// The number of its owner, on a chain with owners.
     owner: usize,
     identity: Identity,
@@ -87,7 +87,7 @@ async fn add_machine(world: &mut World, owner: usize, settings: &str) -> anyhow:
     }
 
     world.site.machines.push(Machine {
-        client: JsonRpc::new(&format!("http://127.0.0.1:{}", ports.rpc + offset), CALL)?,
+        client: JsonRpcClient::new(&format!("http://127.0.0.1:{}", ports.rpc + offset), CALL)?,
         label,
         owner,
         identity,

@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::Context;
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_tests::{
     cluster::{CALL, STOP},
     processes::{self, Signal},
@@ -39,7 +39,7 @@ struct Job {
 
 pub(super) struct Host {
     pub(super) shell: Shell,
-    pub(super) gateway: JsonRpc,
+    pub(super) gateway: JsonRpcClient,
     /// The variables by which commands find a registry that was started by hand.
     pub(super) registry_access: String,
     jobs: Vec<Job>,
@@ -55,7 +55,7 @@ impl Host {
 
         Ok(Self {
             shell,
-            gateway: JsonRpc::new(&gateway_url, CALL)?,
+            gateway: JsonRpcClient::new(&gateway_url, CALL)?,
             registry_access: String::new(),
             jobs: Vec::new(),
             commands_started: 0,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::ensure;
-use axolotl_client::json_rpc::JsonRpc;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_common::{
     BlockRanges, ChainId, ChainRef, Epoch, Hash, Height, TimelineAncestry,
     registry_api::PastEpochChange,
@@ -73,7 +73,7 @@ impl Ledger {
     /// Fetches the hashes of new blocks up to `head`.
     pub(super) async fn fetch_hashes(
         &self,
-        gateway: &JsonRpc,
+        gateway: &JsonRpcClient,
         line: &TimelineAncestry,
         head: Height,
     ) -> anyhow::Result<Vec<(Height, Option<Hash>)>> {
@@ -143,12 +143,12 @@ pub(super) struct NodeHead {
 }
 
 impl NodeHead {
-    pub(super) async fn of(node: &JsonRpc) -> anyhow::Result<Self> {
+    pub(super) async fn of(node: &JsonRpcClient) -> anyhow::Result<Self> {
         Ok(node.get("axolotl_status", json!([])).await?)
     }
 
     /// Reads the timelines of the chain from its epoch records. A run has fewer than a page of them.
-    pub(super) async fn lineage(&self, node: &JsonRpc) -> anyhow::Result<Lineage> {
+    pub(super) async fn lineage(&self, node: &JsonRpcClient) -> anyhow::Result<Lineage> {
         let changes: Vec<PastEpochChange> = node.get("axolotl_getEpochRecords", json!([0])).await?;
         let newest = changes.last().map_or(Epoch(0), |change| change.epoch);
         ensure!(newest == self.epoch, "the epoch is changing");

@@ -23,7 +23,7 @@ use tokio::{net::TcpListener, runtime::Runtime};
 
 use crate::import::{
     import,
-    report::Report,
+    report::ImportReport,
     tests::{Line, Old, old},
 };
 
@@ -437,7 +437,7 @@ impl Site {
         &self,
         out: &str,
         flags: &[&str],
-    ) -> anyhow::Result<(Value, Report, Vec<String>)> {
+    ) -> anyhow::Result<(Value, ImportReport, Vec<String>)> {
         self.node().calls.clear();
         self.node().read_in_full.clear();
         let (genesis, out) = (

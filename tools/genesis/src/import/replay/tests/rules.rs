@@ -6,16 +6,16 @@ use revm::primitives::hardfork::SpecId;
 use serde::Deserialize;
 
 use super::*;
-use crate::import::replay::{block::IbftExtra, rules::BlockRules};
+use crate::import::replay::{block::IbftExtraData, rules::OldBlockRules};
 
 const MINER: Address = Address::repeat_byte(0xa1);
 const TREASURY: Address = Address::repeat_byte(0xb2);
 const SENDER: Address = Address::repeat_byte(0xc3);
 const TIME: u64 = 1_700_000_000;
 
-fn rules(config: Value) -> Rules {
+fn rules(config: Value) -> OldChainRules {
     let document = json!({ "config": config }).as_object().unwrap().clone();
-    Rules::of(&Fields::of(document).unwrap()).unwrap()
+    OldChainRules::of(&UntranslatedSettings::of(document).unwrap()).unwrap()
 }
 
 fn header(number: u64) -> Header {
@@ -35,7 +35,7 @@ fn block(header: &Header, transactions: Value) -> FullBlock {
     FullBlock::deserialize(block).unwrap()
 }
 
-fn at(rules: &Rules, number: u64) -> BlockRules {
+fn at(rules: &OldChainRules, number: u64) -> OldBlockRules {
     rules.at(&block(&header(number), json!([])))
 }
 
@@ -66,8 +66,8 @@ fn besu_block_rules_follow_forks_and_transitions() {
             (
                 rules.spec,
                 rules.coinbase,
-                rules.payee,
-                rules.reward,
+                rules.fee_and_reward_recipient,
+                rules.block_reward,
                 rules.max_code_bytes
             ),
             (spec, paid, paid, U256::from(reward), 100_000),
@@ -93,7 +93,7 @@ fn besu_pays_the_zero_address_and_reads_a_transition_after_shanghai_as_a_time() 
 #[test]
 fn a_transaction_above_the_cap_of_osaka_is_executed() {
     let directory = tempfile::tempdir().unwrap();
-    let mut store = Store::create(&directory.path().join("replay")).unwrap();
+    let mut store = ReplayStore::create(&directory.path().join("replay")).unwrap();
     let mut state = store.state().unwrap();
     let besu = rules(json!({ "osakaTime": 0, "qbft": { "pertxgaslimit": 0 } }));
 
@@ -102,7 +102,7 @@ fn a_transaction_above_the_cap_of_osaka_is_executed() {
         gas_used: 21_000,
         ..header(1)
     };
-    Executor::new(besu, 10, Position::new(B256::ZERO))
+    ReplayExecutor::new(besu, 10, Position::new(B256::ZERO))
         .execute(&mut state, &block(&header, transfer))
         .unwrap();
     assert_eq!(state.account(SENDER).unwrap().unwrap().nonce, 1);
@@ -127,7 +127,7 @@ fn goquorum_block_rules_follow_forks_and_transitions() {
             (
                 rules.spec,
                 rules.coinbase,
-                rules.payee,
+                rules.fee_and_reward_recipient,
                 rules.max_code_bytes
             ),
             (SpecId::ISTANBUL, MINER, payee, kib << 10),
@@ -136,7 +136,7 @@ fn goquorum_block_rules_follow_forks_and_transitions() {
     }
     let raft = rules(json!({ "isQuorum": true, "byzantiumBlock": 0 }));
     assert_eq!(
-        at(&raft, 1).reward,
+        at(&raft, 1).block_reward,
         U256::from(3_000_000_000_000_000_000_u64)
     );
 }
@@ -144,9 +144,9 @@ fn goquorum_block_rules_follow_forks_and_transitions() {
 #[test]
 fn under_goquorums_ibft_the_signer_of_the_seal_is_paid() {
     let with_seal = |seal: Bytes, committed_seals| {
-        let extra = IbftExtra {
+        let extra = IbftExtraData {
             validators: vec![TREASURY],
-            seal,
+            proposer_seal: seal,
             committed_seals,
         };
         let extra_data = [&[0; 32], &alloy_rlp::encode(extra)[..]].concat().into();
@@ -168,10 +168,10 @@ fn under_goquorums_ibft_the_signer_of_the_seal_is_paid() {
 #[test]
 fn a_private_transaction_changes_only_the_nonce() {
     let directory = tempfile::tempdir().unwrap();
-    let mut store = Store::create(&directory.path().join("replay")).unwrap();
+    let mut store = ReplayStore::create(&directory.path().join("replay")).unwrap();
     let mut state = store.state().unwrap();
     let quorum = rules(json!({ "isQuorum": true, "istanbulBlock": 0, "qbft": {} }));
-    let mut executor = Executor::new(quorum, 10, Position::new(B256::ZERO));
+    let mut executor = ReplayExecutor::new(quorum, 10, Position::new(B256::ZERO));
     executor
         .execute(&mut state, &block(&header(1), creation(37)))
         .unwrap();
