@@ -19,7 +19,7 @@ pub enum StorageError {
     /// The process must end with this reason.
     #[error(transparent)]
     Fatal(Arc<FatalFault>),
-    /// A block is damaged in the log, and must be fetched from peers: see [`super::Scrub`].
+    /// A block is damaged in the log, and must be fetched from peers: see [`super::BlockLogScrub`].
     #[error("block {height} is damaged in the block log at position {block_log_offset}: {why}")]
     Damaged {
         /// Height of the block.

@@ -129,7 +129,8 @@ fn template(args: &TemplateArgs, chain_id: u64) -> anyhow::Result<Value> {
         }
     }
 
-    // A recovery waits for three intervals, so a long interval needs a longer seal veto.
+    // Validators refuse a recovery for `sealVetoMs` after the last block. That time must cover
+    // three intervals between empty blocks, or an idle chain could be taken for a halted one.
     if ms(args.empty_block_interval) > MAX_IDLE_INTERVAL_MS {
         let veto = ms(args.empty_block_interval).saturating_mul(3);
         axolotl["timing"]["sealVetoMs"] = veto.into();

@@ -38,9 +38,9 @@ fn next_step(settled: &BlockRanges, heights: PackingHeights) -> Option<RangeIncl
     let newest = heights.last_archived.max(heights.newest_base);
     let mut missing = BlockRanges::of(oldest, newest).without(settled);
 
-    // Blocks above the newest base wait until there are enough of them. If the nodes prune, wait
-    // for only half of the blocks that they hold, so that receipts are packed before they are
-    // pruned.
+    // Blocks above the newest base snapshot are still in the archive's segments, so pack them only
+    // once there are enough. If the nodes prune, wait for only half of the blocks that they hold,
+    // so that receipts are packed before they are pruned.
     let above_base = missing.without(&BlockRanges::of(oldest, heights.newest_base));
     let nodes_prune = oldest > heights.first_of_chain;
     let min_blocks = if nodes_prune {

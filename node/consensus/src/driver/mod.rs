@@ -323,7 +323,7 @@ impl Driver {
         }
     }
 
-    /// Restores what the log is known to have lost, as [`Startup`](crate::StartupDecision) determined it.
+    /// Restores what the log is known to have lost, as [`crate::StartupDecision`] determined.
     /// Must be called before [`Self::replay`].
     pub fn restore_amnesia(&mut self, amnesia: KnownConsensusLogLosses) {
         self.persisted_log_losses = amnesia;

@@ -176,8 +176,9 @@ impl HistoryFloorState {
         let stored_depth = self.depth_of(key);
         let depth = depth_after(state, beat, stored_depth);
 
-        // This node takes the place of the nodes that are gone and kept no more blocks than it
-        // does. Their depths would otherwise stay forever: they cannot report a lower setting.
+        // A "depth" is how many blocks a node keeps. Forget the stored depth of any node that is
+        // gone, if this node keeps at least as many. A node that is gone can never report a lower
+        // depth, so the chain would otherwise have to keep that many blocks for ever.
         let is_replaced = |other: &PublicKey, other_depth: Depth| {
             assured_depth(other_depth) <= depth && is_gone(state, other)
         };

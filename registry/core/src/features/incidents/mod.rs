@@ -3,7 +3,7 @@
 //! [`Incidents::follow`] takes each event as it is emitted. A registry that starts feeds it the
 //! stored events, so incidents survive a restart or failover without a record of their own.
 //!
-//! Whether a [`Trigger`] is a validator's failure depends on more than the log holds, so only the
+//! Whether a [`IncidentTrigger`] is a validator's failure depends on more than the log holds, so only the
 //! event `incident_detected` opens such an incident. Logs of earlier releases have none.
 //!
 //! An incident ends when its seat votes again or is given up. Failures of different validators are

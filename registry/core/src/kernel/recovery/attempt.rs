@@ -287,7 +287,8 @@ impl Recovery {
         let start = self.current_start()?;
         match (quorum_seems_live, is_counting_unsealed) {
             (false, false) => None,
-            // The quorum is gone again, so the sealing resumes.
+            // The recovery had paused, because a quorum seemed able to vote after all. That quorum
+            // is gone again, so resume asking the survivors to stop voting in the old epoch.
             (false, true) => Some(RecoveryStep::Write {
                 change: RecoveryWrite::Ballots(self.durable_state.ballot_state.with_intent(
                     RecoveryIntent {
